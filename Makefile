@@ -188,6 +188,10 @@ torture: ## run `make verify` for SECONDS=900 (SEED=42 OUT=report.md)
 power-cuts: ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for over five minutes (needs root)
 	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'PowerCut|LostPower|OnlyCompleteLog' ./cmd/test/torture -args -outage 310s
 
+.PHONY: outages
+outages: ## hold each kind of outage for 40 s, and check that `skiff doctor` names it; about 6 minutes (needs root; RUN=disk narrows it)
+	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'TestDoctorNamesWhatMakesAClientFail/$(RUN)' ./cmd/test/torture -args -hold 40s $(ARGS)
+
 MISTAKES ?= 200
 
 .PHONY: mistakes

@@ -14,4 +14,6 @@
 // A seed repeats the schedule and the workload. It does not repeat the timing of the processes.
 //
 // [RunMistakes] is a second kind of run. Its faults are the mistakes of an operator, such as a wrong id, address or clock.
+//
+// [RunOutage] is a third. It holds one fault that stops a client, and checks what `skiff doctor` says about it.
 package torture

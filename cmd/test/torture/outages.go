@@ -1,0 +1,195 @@
+package torture
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/localcluster/netns"
+	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/security/pki/pkitest"
+)
+
+// Outage is a fault that makes clients fail until an operator repairs it.
+type Outage struct {
+	// Name says what happens.
+	Name string
+	// sites are what doctor must name.
+	sites  []site
+	inject func(*probedCluster) (repair func())
+}
+
+// victim is the broker that most outages hit.
+const victim, victimID = "b2", 2
+
+// Outages lists all kinds of outage.
+func Outages() []Outage {
+	broker, link, quorum := []site{{victimID}}, []site{{victimID, 3}}, []string{"c1", "c2", "c3"}
+	return []Outage{
+		{"killed broker", broker, down(localcluster.Kill, victim)},
+		{"stopped broker", broker, down(localcluster.Stop, victim)},
+		{"paused broker", broker, (*probedCluster).pause},
+		{"power cut", broker, powerCut(victim)},
+		{"power cut of two brokers", []site{{victimID}, {3}}, powerCut(victim, "b3")},
+
+		{"isolated broker", broker, (*probedCluster).isolate},
+		{"cut from all nodes", broker, sever(BothWays, "b1", "b3", "c1", "c2", "c3")},
+		{"cut from the quorum", broker, sever(BothWays, quorum...)},
+		{"one-way cut from the quorum", broker, sever(Inbound, quorum...)},
+		{"cut link", link, sever(BothWays, "b3")},
+		{"one-way cut link", link, sever(Outbound, "b3")},
+		{"one-way cut from the brokers", broker, sever(Inbound, "b1", "b3")},
+		{"cut from the clients", broker, sever(Outbound, netns.Host)},
+
+		{"replication name does not resolve", broker, advertise("%[1]s:%[2]d", "b2.invalid:%[3]d")},
+		{"client name does not resolve", broker, advertise("b2.invalid:%[2]d", "%[1]s:%[3]d")},
+		{"wrong replication port", broker, advertise("%[1]s:%[2]d", "%[1]s:1")},
+
+		{"expired certificate", broker, (*probedCluster).expireCertificate},
+		{"certificate for another host", broker, (*probedCluster).certifyAnotherHost},
+		{"certificate of another CA", broker, (*probedCluster).certifyByAnotherCA},
+
+		{"full disk", broker, diskFault((*harness.Disk).Fill, (*harness.Disk).Free, victim)},
+		{"all disks full", []site{{1}, {2}, {3}}, diskFault((*harness.Disk).Fill, (*harness.Disk).Free, "b1", "b2", "b3")},
+		{"hung disk", broker, diskFault((*harness.Disk).Freeze, (*harness.Disk).Thaw, victim)},
+		{"read-only disk", broker, breakDisk((*harness.Disk).MakeReadOnly)},
+		{"failed disk", broker, breakDisk((*harness.Disk).Fail)},
+
+		{"no majority and a killed broker", []site{{101}, {102}, {victimID}}, down(localcluster.Kill, "c1", "c2", victim)},
+	}
+}
+
+// down ends nodes with a verb.
+func down(verb string, names ...string) func(*probedCluster) func() {
+	return func(w *probedCluster) func() {
+		w.doAll(verb, names...)
+		return func() { w.doAll(localcluster.Restart, names...) }
+	}
+}
+
+func (w *probedCluster) doAll(verb string, names ...string) {
+	w.t.Helper()
+	for _, name := range names {
+		w.must(w.do(w.t.Context(), name, verb))
+	}
+}
+
+func (w *probedCluster) pause() func() {
+	w.cluster.Pause(victim)
+	return func() { w.cluster.Resume(victim) }
+}
+
+func powerCut(names ...string) func(*probedCluster) func() {
+	return func(w *probedCluster) func() {
+		w.must(w.cutPower(w.t.Context(), names...))
+		return func() {
+			for _, name := range names {
+				w.must(w.powerOn(w.t.Context(), name))
+			}
+		}
+	}
+}
+
+func (w *probedCluster) isolate() func() {
+	w.cluster.Isolate(victim)
+	return func() { w.cluster.Heal(victim) }
+}
+
+// sever drops the packets between the victim and others.
+func sever(way Way, others ...string) func(*probedCluster) func() {
+	return func(w *probedCluster) func() {
+		w.must(w.drop(victim, others, way))
+		return func() { w.cluster.Heal(victim) }
+	}
+}
+
+// advertise restarts the victim with other advertised addresses. The arguments of both formats are its host, its port for
+// clients and its port for replication.
+func advertise(clients, replication string) func(*probedCluster) func() {
+	return func(w *probedCluster) func() {
+		path := filepath.Join(w.cluster.Dir(), "conf", victim+".properties")
+		config, err := os.ReadFile(path)
+		w.must(err)
+		state, err := localcluster.ReadState(w.cluster.Dir())
+		w.must(err)
+		spec := state.Nodes[slices.IndexFunc(state.Nodes, func(s localcluster.Spec) bool { return s.Name == victim })]
+		line := "advertised.listeners=SASL_SSL://" + clients + ",INTERNAL://" + replication + "\n"
+		repair := w.restartWith(path, fmt.Appendf(config, line, spec.Host, spec.Port, spec.TLSPort))
+		w.cluster.AwaitReady(victim)
+		return repair
+	}
+}
+
+// replace replaces a file in one step, and returns a function that brings the old content back.
+func (w *probedCluster) replace(path string, content []byte) (restore func()) {
+	old, err := os.ReadFile(path)
+	w.must(errors.Join(err, os.WriteFile(path+".new", content, 0o600), os.Rename(path+".new", path)))
+	return func() { w.replace(path, old) }
+}
+
+// restartWith restarts the victim with a replaced file. If it can become ready, the caller waits for that. Otherwise
+// the restart alone would explain what the prober and doctor see.
+func (w *probedCluster) restartWith(path string, content []byte) (repair func()) {
+	w.cluster.StopNode(victim)
+	restore := w.replace(path, content)
+	w.cluster.StartNode(victim)
+	return func() {
+		restore()
+		w.cluster.StartNode(victim)
+	}
+}
+
+// keystore issues a certificate for the victim, and returns the path and the content of its keystore.
+func (w *probedCluster) keystore(ca *pkitest.CA, change func(*x509.Certificate)) (path string, content []byte) {
+	holder := pki.Broker(victimID, w.wires.Address(victimID), "127.0.0.1", "::1", "localhost")
+	pair := ca.Issue(holder, change)
+	return w.cluster.Secrets().PKI().Path(holder.Name, pki.KeystoreFile), slices.Concat(pair.KeyPEM, pair.CertPEM)
+}
+
+// expireCertificate lets the certificate of a running broker expire. Its connections to other nodes stay open.
+func (w *probedCluster) expireCertificate() func() {
+	return w.replace(w.keystore(w.cluster.CA(), func(c *x509.Certificate) { c.NotAfter = time.Now().Add(5 * time.Second) }))
+}
+
+func (w *probedCluster) certifyAnotherHost() func() {
+	repair := w.restartWith(w.keystore(w.cluster.CA(), func(c *x509.Certificate) { c.IPAddresses = c.IPAddresses[1:] }))
+	w.cluster.AwaitReady(victim)
+	return repair
+}
+
+func (w *probedCluster) certifyByAnotherCA() func() {
+	other, err := pki.NewAuthority("local", time.Now())
+	w.must(err)
+	return w.restartWith(w.keystore(pkitest.From(w.t, other), func(*x509.Certificate) {}))
+}
+
+// diskFault is a fault after which a broker must resume without a restart.
+func diskFault(inject, repair func(*harness.Disk) error, names ...string) func(*probedCluster) func() {
+	return func(w *probedCluster) func() {
+		apply := func(change func(*harness.Disk) error) {
+			for _, name := range names {
+				w.must(change(w.disks[name]))
+			}
+		}
+		apply(inject)
+		return func() { apply(repair) }
+	}
+}
+
+// breakDisk is a fault that needs a reboot.
+func breakDisk(inject func(*harness.Disk) error) func(*probedCluster) func() {
+	return func(w *probedCluster) func() {
+		w.must(inject(w.disks[victim]))
+		return func() {
+			w.cluster.StopNode(victim)
+			w.must(w.disks[victim].Reboot())
+			w.cluster.StartNode(victim)
+		}
+	}
+}
