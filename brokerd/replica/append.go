@@ -69,7 +69,7 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 	if err := p.checkLeader(o.LeaderEpoch); err != nil {
 		return err
 	}
-	if err := p.checkSpace(o.Urgent); err != nil {
+	if err := p.checkSpace(o.Urgent, v); err != nil {
 		return fmt.Errorf("append to %s: %w", p.name(), err)
 	}
 	if o.Acks == AcksAll && p.leader.underMinISR(v) {

@@ -206,12 +206,14 @@ func (p *Partition) fetchBytes() int {
 
 // checkSpace returns ErrNoSpace if this leader's disk or that of an in-sync follower is full. A full follower outside
 // the ISR does not stop the partition. mu must be held.
-func (p *Partition) checkSpace(urgent bool) error {
+//
+// Nor does one that has stopped fetching. It cannot report new space, and it leaves the ISR only once it lacks a record.
+func (p *Partition) checkSpace(urgent bool, v view) error {
 	if err := p.dir.checkSpace(urgent); err != nil || urgent {
 		return err
 	}
 	for _, id := range p.leader.isr.maximal() {
-		if f := p.leader.followers[id]; f != nil && f.full {
+		if f := p.leader.followers[id]; f != nil && f.full && v.now.Sub(f.fetched) <= v.lag {
 			return fmt.Errorf("%w: broker %d, which is in the ISR, has reached its reserve; lower retention.ms, or delete topics or records", ErrNoSpace, id)
 		}
 	}

@@ -107,6 +107,21 @@ func TestALeaderRefusesRecordsForAFullFollower(t *testing.T) {
 	})
 }
 
+// A follower that has every record stays in the ISR without fetching, so only a new record can remove it.
+func TestAFullFollowerThatStopsFetchingDoesNotStopThePartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := onSmallDisk(t)
+		id := s.replicated(1)
+		b, _ := s.img.Broker(2)
+		f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: fetchBytesLow}
+		s.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})
+		time.Sleep(s.cfg.LagMax)
+		s.wantNoSpace(id, false, true)
+		time.Sleep(time.Second)
+		s.wantNoSpace(id, false, false)
+	})
+}
+
 // A quota, like a lack of inodes, rejects writes although the file system reports free space.
 func TestARejectedWriteLeavesTheDirectoryOnline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
