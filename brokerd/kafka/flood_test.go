@@ -165,8 +165,10 @@ func TestAWaitingFetchReturnsWhenItsMemoryIsNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts, begun := newWideServer(t), time.Now()
 		returned := make(chan time.Duration)
+		fetch := wideFetch()
+		fetch.Topics[0].Partitions = fetch.Topics[0].Partitions[:1000] // a small frame, in the lane of the Metadata request
 		go func() {
-			ask[*kmsg.FetchResponse](t, ts, wideFetch(), wire.ReplicaFetchVersion)
+			ask[*kmsg.FetchResponse](t, ts, fetch, wire.ReplicaFetchVersion)
 			returned <- time.Since(begun)
 		}()
 		time.Sleep(10 * time.Second)
@@ -174,6 +176,29 @@ func TestAWaitingFetchReturnsWhenItsMemoryIsNeeded(t *testing.T) {
 		if took := <-returned; took < 10*time.Second || took > 10*time.Second+yieldInterval {
 			t.Errorf("the fetch returned after %s, want 10 s", took)
 		}
+	})
+}
+
+func TestSlowSendersDoNotDelaySmallRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newWideServer(t)
+		begin := append(wire.FormatRequest(&kmsg.FetchRequest{Version: 12}, "c", 1), make([]byte, 70<<10)...)
+		binary.BigEndian.PutUint32(begin, 1<<20)
+		for i := range byte(10) {
+			c := ts.pipeFrom(2 + i%2)
+			go func() {
+				_, err := c.Write(begin)
+				for piece := make([]byte, slowestBytesPerSecond/9); err == nil; time.Sleep(100 * time.Millisecond) {
+					_, err = c.Write(piece)
+				}
+			}()
+		}
+		time.Sleep(time.Second)
+		c, begun := wire.NewConn(ts.pipeFrom(1), wire.Options{Timeout: time.Hour}), time.Now()
+		if _, err := c.Request(t.Context(), &kmsg.MetadataRequest{Version: 12}); err != nil || time.Since(begun) != 0 {
+			t.Errorf("a Metadata request got %v after %s", err, time.Since(begun))
+		}
+		time.Sleep(10 * time.Minute) // until the writers have exited
 	})
 }
 

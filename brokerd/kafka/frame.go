@@ -81,7 +81,7 @@ func (f *frame) release() {
 
 // readFrame reads size bytes. The buffer grows as data arrives, so announcing a large frame costs little memory.
 func (c *conn) readFrame(ctx context.Context, req request, size int) (_ *frame, err error) {
-	f := &frame{budget: c.laneOf(req), origin: c.origin, slack: slackMax}
+	f := &frame{budget: c.laneOf(req, size), origin: c.origin, slack: slackMax}
 	if req.api.carriesRecords {
 		f.buffers = &c.server.buffers
 	}

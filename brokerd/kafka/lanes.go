@@ -21,21 +21,23 @@ type lanes struct {
 	produce *budget
 	// admin waits for the controller, which can take minutes.
 	admin *budget
-	// replication holds the fetches of followers, and other holds all remaining requests. Their waits are short, or end
-	// when memory is needed; see yieldMemory.
-	replication, other *budget
+	// replication holds the fetches of followers, and large and small hold all remaining requests. Their waits are short, or
+	// end when memory is needed; see yieldMemory. A large frame also waits for its sender, who needs no right to be slow.
+	replication, large, small *budget
 }
 
 func newLanes(total int64) lanes {
-	return lanes{produce: newBudget(total / 2), other: newBudget(total / 4), admin: newBudget(total / 8), replication: newBudget(total / 8)}
+	return lanes{
+		produce: newBudget(total / 2), admin: newBudget(total / 8), replication: newBudget(total / 8), large: newBudget(total / 8), small: newBudget(total / 8),
+	}
 }
 
 func (l lanes) inUse() int64 {
-	return l.produce.inUse() + l.admin.inUse() + l.replication.inUse() + l.other.inUse()
+	return l.produce.inUse() + l.admin.inUse() + l.replication.inUse() + l.large.inUse() + l.small.inUse()
 }
 
-// laneOf returns the budget of a request.
-func (c *conn) laneOf(req request) *budget {
+// laneOf returns the budget of a request with a frame of size bytes.
+func (c *conn) laneOf(req request, size int) *budget {
 	switch lanes := c.server.lanes; {
 	case req.isProduce():
 		return lanes.produce
@@ -43,8 +45,10 @@ func (c *conn) laneOf(req request) *budget {
 		return lanes.admin
 	case c.isFollower(req.header):
 		return lanes.replication
+	case size > freeFrameBytes:
+		return lanes.large
 	default:
-		return lanes.other
+		return lanes.small
 	}
 }
 
