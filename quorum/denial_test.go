@@ -2,7 +2,9 @@ package quorum_test
 
 import (
 	"crypto/rand"
+	"crypto/x509"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -166,6 +168,27 @@ func TestADenialCannotLockOutTheCallerOrARunningVoter(t *testing.T) {
 		if got := q.Nodes[2].Image().NextOffset(); got >= denied {
 			t.Errorf("Raft has sent the denied node the metadata up to offset %d", got)
 		}
+	})
+}
+
+// An operator's own CA may issue one certificate for a quorum node and a broker with different ids.
+func TestUnregisteringABrokerCannotLockOutARunningVoter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{})
+		q.flaws = append(q.flaws, func(c *x509.Certificate) {
+			c.URIs = append(c.URIs, principal.Node{Cluster: "test", Role: principal.Broker, ID: 1}.URI())
+		})
+		q.Crash(q.Nodes[0])
+		q.Start(q.Nodes[0])
+		q.Await("an active controller", func() bool { return q.Active() != nil })
+		_, err := q.register(q.connect(q.as(pki.Broker(1))), 1)
+		q.want(err, "")
+		resp, err := controllerv1.NewAdminServiceClient(q.connect(q.as(pki.Client("admin")))).UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
+		q.want(err, "")
+		if img := q.Active().Image(); img.NumDenials() > 0 {
+			t.Fatalf("the certificate of the only quorum node is denied: %v", slices.Collect(img.Denials()))
+		}
+		q.want(fmt.Errorf("%s", resp.GetWarning()), "quorum node 101, which is running")
 	})
 }
 

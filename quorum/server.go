@@ -41,7 +41,7 @@ func (m *member) newServer() *grpc.Server {
 	rpc.RegisterServices(services, rpc.Deps{
 		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
 		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, HasDiverged: m.hasDiverged, Panics: m.cfg.Panics,
-		CheckLockout: m.checkLockout,
+		CheckLockout: m.checkLockout, BrokerName: m.node.certificates().BrokerName,
 	})
 	return server
 }

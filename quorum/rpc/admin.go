@@ -2,9 +2,13 @@ package rpc
 
 import (
 	"context"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
 
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 // adminService implements AdminService of admin.proto: requests of operators, and client requests that brokers forward.
@@ -66,8 +70,20 @@ func (s *adminService) ElectLeaders(ctx context.Context, req *controllerv1.Elect
 	return doAdmin(ctx, s.Deps, controller.ElectLeaders, req, "ElectLeaders")
 }
 
+// UnregisterBroker keeps the broker's certificate if a running quorum node uses it too.
 func (s *adminService) UnregisterBroker(ctx context.Context, req *controllerv1.UnregisterBrokerRequest) (*controllerv1.UnregisterBrokerResponse, error) {
-	return doAdmin(ctx, s.Deps, controller.UnregisterBroker, req, "UnregisterBroker")
+	if s.BrokerName == nil || req.GetKeepCertificate() {
+		return doAdmin(ctx, s.Deps, controller.UnregisterBroker, req, "UnregisterBroker")
+	}
+	name := s.BrokerName(req.GetBrokerId())
+	lockout := s.CheckLockout(ctx, principal.DenyList{name: {}})
+	req.KeepCertificate = lockout != nil
+	resp, err := doAdmin(ctx, s.Deps, controller.UnregisterBroker, req, "UnregisterBroker")
+	if err == nil && lockout != nil {
+		resp = proto.CloneOf(resp) // retries may share the response
+		resp.Warning = fmt.Sprintf("the certificate of broker %d still works: %v; then run `skiff pki deny %s`", req.GetBrokerId(), lockout, name)
+	}
+	return resp, err
 }
 
 func (s *adminService) HoldBroker(ctx context.Context, req *controllerv1.HoldBrokerRequest) (*controllerv1.HoldBrokerResponse, error) {

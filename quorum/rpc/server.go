@@ -75,6 +75,8 @@ type Deps struct {
 	HasDiverged func(context.Context, *controllerv1.FollowRequest) bool
 	// CheckLockout returns an error if a denial covers a running member of the quorum. It may be nil.
 	CheckLockout func(context.Context, principal.DenyList) error
+	// BrokerName is [controller.Certificates.BrokerName]. If it is set, CheckLockout must be set too.
+	BrokerName func(id int32) string
 	// TokenSecret is delegation.token.secret.key.
 	TokenSecret fsm.Secret
 	// Logger may be nil.
