@@ -192,6 +192,21 @@ func TestUnregisteringABrokerCannotLockOutARunningVoter(t *testing.T) {
 	})
 }
 
+func TestDenyingAPrincipalRemovesItsTokens(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{})
+		admin := q.as(pki.Client("admin"))
+		for _, owner := range []string{"User:CN=alice", "User:CN=bob", "User:CN=alice"} {
+			_, err := q.call(q.connect(admin), "CreateDelegationToken", fmt.Sprintf("owner: %q", owner))
+			q.want(err, "")
+		}
+		q.want(q.deny(admin, "User:CN=alice"), "")
+		if left := slices.Collect(q.Active().Image().Tokens()); len(left) != 1 || left[0].Owner != "User:CN=bob" {
+			t.Errorf("want only the token of bob, got %v", left)
+		}
+	})
+}
+
 func TestOnlyANodesConnectionOutlivesItsCertificate(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})

@@ -14,6 +14,8 @@ const denialBytesMax = 1024
 // DenyCertificate denies the certificates with one name (ADR 0079). The caller has checked the name, and that the denial
 // locks out neither the requester nor a running quorum node.
 //
+// It also removes the delegation tokens of a denied principal, because they log in as that principal without a certificate.
+//
 // It is allowed before a restore is confirmed, because the snapshot may be older than a denial.
 func DenyCertificate(img *fsm.Image, env *Env, req *controllerv1.DenyCertificateRequest) Decision[*controllerv1.DenyCertificateResponse] {
 	d, err := fsm.DenialFromRecord(req.GetDenial())
@@ -30,8 +32,15 @@ func DenyCertificate(img *fsm.Image, env *Env, req *controllerv1.DenyCertificate
 	if refused != nil {
 		return Decision[*controllerv1.DenyCertificateResponse]{Refused: refused}
 	}
+	var records []*metadatav1.Record
+	for t := range img.Tokens() {
+		if t.Owner == d.Name {
+			records = append(records, removedToken(t.ID))
+		}
+	}
+	records = append(records, record) // last, so that a retry completes an interrupted decision
 	return Decision[*controllerv1.DenyCertificateResponse]{
-		Batches: env.batches(img, reason("certificate_denied", "%s was denied by request", d.Name), []*metadatav1.Record{record}),
+		Batches: env.batches(img, reason("certificate_denied", "%s was denied by request", d.Name), records),
 		Reply:   &controllerv1.DenyCertificateResponse{Changed: true},
 	}
 }
