@@ -27,7 +27,7 @@ func (c *Client) ListDeniedCertificates(ctx context.Context, req *controllerv1.L
 
 // sinceLevel3 turns the response of an older controller into a refusal. Otherwise invoke would retry until the deadline.
 func sinceLevel3[Req, Resp any](method func(services, context.Context, Req, ...grpc.CallOption) (Resp, error)) func(services, context.Context, Req, ...grpc.CallOption) (Resp, error) {
-	return func(s services, ctx context.Context, req Req, opts ...grpc.CallOption) (Resp, error) { //nolint:revive // the order of a method expression
+	return func(s services, ctx context.Context, req Req, opts ...grpc.CallOption) (Resp, error) {
 		resp, err := method(s, ctx, req, opts...)
 		if status.Code(err) == codes.Unimplemented {
 			err = &Error{

@@ -30,7 +30,7 @@ a broker, before you restart the next one.
 
 Partitions without a leader do not count, nor do replicas that a reassignment is still adding.
 The command exits with 10 if --timeout passes first. Here the default of --timeout is 10m.`,
-		Example: "  systemctl restart skiff-brokerd && skiff broker wait 2",
+		Example: "  skiff broker wait 2 --timeout 30m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseBroker(args[0])
 			if err != nil {
@@ -103,7 +103,7 @@ func (f *finder) confirmedImage(ctx context.Context) (*fsm.Image, error) {
 	} else if err != nil {
 		return nil, quorumError("read the metadata", err)
 	}
-	img, err := followUntil(ctx, c, status.GetNextMetadataOffset())
+	img, err := readPublic(ctx, c, c.ActiveController(), status.GetNextMetadataOffset())
 	if img == nil || img.NextOffset() < status.GetNextMetadataOffset() {
 		return nil, quorumError("read the metadata", errors.Join(err, ctx.Err()))
 	}

@@ -35,7 +35,7 @@ certificate with that name. --cert covers one key, so a new certificate with the
 
 The command refuses to deny your own certificate, or that of a running quorum node. It needs an
 active controller; without one, set tls.denied.peers. "skiff pki allow" undoes it.`,
-		Example: `  skiff pki deny User:CN=alice --reason "left the team"
+		Example: `  skiff pki deny User:CN=alice --reason offboarding
   skiff pki deny --cert stolen.crt
   skiff pki deny skiff://prod/broker/4 --except pki/broker-4/` + pki.CertFile,
 	}

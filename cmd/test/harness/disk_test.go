@@ -69,7 +69,7 @@ func TestAKilledTestLeavesNoDiskAndNoNetwork(t *testing.T) {
 		disks := harness.MountDisks(t, dir, harness.Ext4, diskBytes, "b1")
 		c := harness.Start(t, harness.Options{Dir: dir, Controllers: 1, Brokers: 1, Namespaces: true})
 		must(t, disks["b1"].Freeze())
-		fmt.Printf("/sys/class/net/skiff%d\n", c.Wires().Number())
+		fmt.Fprintf(os.Stdout, "/sys/class/net/skiff%d\n", c.Wires().Number())
 		_, err := io.Copy(io.Discard, os.Stdin)
 		t.Fatalf("not killed: %v", err)
 	}
