@@ -77,7 +77,7 @@ var metrics = []metric{
 	counter("skiff_broker_throttled_total", "Requests and connections that exceeded a client or IP quota.", func(s Status) int64 { return s.Kafka.Throttled }),
 	counter("skiff_broker_throttle_seconds_total", "Total time for which quotas paused connections.", func(s Status) int64 { return int64(s.Kafka.ThrottleTime.Seconds()) }),
 	counter("skiff_broker_handler_panics_total", "Panics in request handlers. Each is a bug; the log has the stack trace.", func(s Status) int64 { return s.Kafka.Panics }),
-	gauge("skiff_broker_in_flight_bytes", "Memory held by large requests that are being read or handled.", func(s Status) float64 { return float64(s.Kafka.InFlightBytes) }),
+	gauge("skiff_broker_in_flight_bytes", "Memory held by large requests that are being read or handled, including their decoded form.", func(s Status) float64 { return float64(s.Kafka.InFlightBytes) }),
 	gauge("skiff_broker_metadata_applied_offset", "Last metadata offset that this broker has applied.", func(s Status) float64 { return float64(s.Applied) }),
 	gauge("skiff_broker_controller_epoch", "Controller epoch in this broker's metadata.", func(s Status) float64 {
 		if s.Image == nil {
