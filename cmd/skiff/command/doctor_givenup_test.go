@@ -14,6 +14,7 @@ func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
 		c.CreateTopic("orders", 1, 2, map[string]*string{"unclean.leader.election.enable": new("true")})
 		long, short := c.Brokers[0], c.Brokers[1]
 		produce(t, c, "orders", 0, []byte("kept"))
+		c.Await("both replicas to have the record", func() bool { return long.Status().Replicas.BytesCopied+short.Status().Replicas.BytesCopied > 0 })
 		c.Crash(short)
 		c.AwaitISR("orders", 0, long.ID)
 		produce(t, c, "orders", 0, []byte("given up"))
