@@ -270,13 +270,13 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 		if resp, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil || resp.Error() != nil {
 			t.Fatal(err, resp.Error())
 		}
-		for range 20 { // faster than the throttle
+		for range 25 { // faster than the throttle; its second transfer, after 10 s, may still reduce the lag
 			produce(t, c, "orders", 0, make([]byte, 900<<10))
 			time.Sleep(2 * time.Second)
 		}
 		report, err := finderOf(c.Quorum).examine(t.Context())
 		if err != nil || len(report.Problems) == 0 {
-			t.Fatal(report, err)
+			t.Fatal(report, err, c.Describe())
 		}
 		checkCause(t, report.Problems[len(report.Problems)-1:], problemReassignment, fmt.Sprintf("1 partitions to broker %d makes no progress", target))
 	})
