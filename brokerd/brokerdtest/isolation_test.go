@@ -86,7 +86,8 @@ func TestReplacedLeaderReturnsNoOldOffset(t *testing.T) {
 					check()
 				}
 				c.Await("another leader", func() bool { l := c.Leader("t", 0); return l != nil && l != old })
-				produce(t, c.Client(kgo.SeedBrokers(old.Name+":9092")), "t", 3, 1)
+				// kgo holds a mutex while it waits for a producer id, which would stop the virtual clock.
+				produce(t, c.Client(kgo.SeedBrokers(old.Name+":9092"), kgo.DisableIdempotentWrite()), "t", 3, 1)
 				check()
 				c.Heal(old)
 				c.Await("the broker to be ready", func() bool { check(); return old.Status().Ready })
