@@ -6,9 +6,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -28,6 +32,9 @@ var fullXFS = flag.Bool("full.xfs", false, "fill XFS disks of 300 MiB instead of
 
 // resumeWithin is how soon after freeing space a cluster must accept records again.
 const resumeWithin = 15 * time.Second
+
+// ballastFile stands for the data of another program.
+const ballastFile = "ballast"
 
 // fullCluster has three brokers with small disks, and a producer that writes to the topic flood without a pause.
 type fullCluster struct {
@@ -215,6 +222,28 @@ func TestAFullDiskIsAnOrdinaryState(t *testing.T) {
 	}
 }
 
+// takeSpace writes ballastFile, so that a percentage of the disk is in use.
+func (c *fullCluster) takeSpace(disk *harness.Disk, percent uint64) {
+	c.t.Helper()
+	var space syscall.Statfs_t
+	c.must(syscall.Statfs(disk.Path(), &space))
+	blocks := space.Bavail - space.Blocks*(100-percent)/100
+	c.must(os.WriteFile(filepath.Join(disk.Path(), ballastFile), make([]byte, blocks*uint64(space.Bsize)), 0o600))
+}
+
+// awaitDoctor waits until doctor exits with 10 and prints all texts.
+func (c *fullCluster) awaitDoctor(texts ...string) {
+	c.t.Helper()
+	harness.Eventually(c.t, patience, fmt.Sprintf("doctor reports %q", texts), func() error {
+		out, err := c.Skiff("doctor")
+		lacks := func(text string) bool { return !strings.Contains(out, text) }
+		if !strings.Contains(fmt.Sprint(err), "exit status 10") || slices.ContainsFunc(texts, lacks) {
+			return errors.Join(errors.New(out), err)
+		}
+		return nil
+	})
+}
+
 func TestABrokerReportsTheStateOfItsDisk(t *testing.T) {
 	t.Parallel()
 	harness.NeedDisks(t, harness.Ext4)
@@ -242,11 +271,14 @@ func TestABrokerReportsTheStateOfItsDisk(t *testing.T) {
 		})
 		return d
 	}
+	c.takeSpace(disk, 95)
+	c.awaitDoctor("log directory "+disk.Path(), "kept")
 	c.must(disk.Fill())
 	if d := await(quorumv1.DirectoryState_DIRECTORY_STATE_FULL); len(d.GetLargestTopics()) != 1 || d.GetFreeBytes() >= d.GetReserveBytes() {
 		t.Errorf("reported as %v", d)
 	}
-	c.must(disk.Free())
+	c.awaitDoctor("log directory "+disk.Path(), "is full")
+	c.must(errors.Join(disk.Free(), os.Remove(filepath.Join(disk.Path(), ballastFile))))
 	c.awaitWrite("kept", patience)
 
 	c.must(disk.Freeze())
