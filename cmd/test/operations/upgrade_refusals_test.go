@@ -32,12 +32,12 @@ func (u *rollingUpgrade) checkRefusals() {
 }
 
 // mustRefuse checks that a command fails as expected. It retries after other errors, such as a timeout.
-func (u *rollingUpgrade) mustRefuse(expected func(text string) bool, args ...string) {
-	u.t.Helper()
-	harness.Eventually(u.t, patience, "the expected refusal", func() error {
-		out, err := u.Skiff(args...)
+func (c *mixedCluster) mustRefuse(expected func(text string) bool, args ...string) {
+	c.t.Helper()
+	harness.Eventually(c.t, patience, "the expected refusal", func() error {
+		out, err := c.Skiff(args...)
 		if err == nil {
-			u.t.Fatalf("%v was not refused: %s", args, out)
+			c.t.Fatalf("%v was not refused: %s", args, out)
 		}
 		if expected(err.Error()) {
 			return nil

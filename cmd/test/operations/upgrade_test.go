@@ -278,10 +278,10 @@ func (u *rollingUpgrade) checkTopics(ctx context.Context) error {
 	return err
 }
 
-func (u *rollingUpgrade) eventually(what string, attempt func(context.Context) error) {
-	u.t.Helper()
-	harness.Eventually(u.t, patience, what, func() error {
-		ctx, cancel := context.WithTimeout(u.t.Context(), patience/6)
+func (c *mixedCluster) eventually(what string, attempt func(context.Context) error) {
+	c.t.Helper()
+	harness.Eventually(c.t, patience, what, func() error {
+		ctx, cancel := context.WithTimeout(c.t.Context(), patience/6)
 		defer cancel()
 		return attempt(ctx)
 	})
