@@ -196,11 +196,25 @@ func (c *checker) tuned(r *controllerv1.AlterConfigsResource) (map[string]string
 			return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 		}
 	}
+	if r.GetType() == ofTopic && now[keyMinISR] != was[keyMinISR] && c.exceedsFactor(r.GetName(), now[keyMinISR]) {
+		return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
+	}
 	_, had := was[keyMinISR]
 	if _, has := now[keyMinISR]; had && !has && c.settings.elr && r.GetType() == ofBroker && r.GetName() == clusterConfigs {
 		return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 	}
 	return now, controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
+}
+
+// exceedsFactor reports whether a partition of the topic has fewer replicas than minISR, without those being removed.
+func (c *checker) exceedsFactor(topic, minISR string) bool {
+	n, err := strconv.Atoi(minISR)
+	for id, t := range c.parts {
+		if err == nil && id.Topic == c.topics[topic] && n > len(t.replicas)-len(t.removing) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *checker) findResource(r *controllerv1.AlterConfigsResource) controllerv1.ErrorCode {

@@ -1,7 +1,9 @@
 package controller
 
 import (
+	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,7 +101,7 @@ func (c *configuring) alter(r *controllerv1.AlterConfigsResource) *controllerv1.
 	if err := topicconfig.ValidateTogether(now); err != nil {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG, "%s", err)
 	}
-	if err := c.checkELR(resource, was, now); err != nil {
+	if err := cmp.Or(c.checkELR(resource, was, now), c.checkNewMinISR(resource, was, now)); err != nil {
 		return err
 	}
 	c.write(resource, was, now)
@@ -255,6 +257,30 @@ func (c *configuring) checkELR(resource fsm.ConfigResource, was, now map[string]
 	if _, has := now[topicconfig.MinInSyncReplicas]; had && !has {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
 			"the cluster's %s cannot be deleted while %s is on; set another value instead", topicconfig.MinInSyncReplicas, fsm.FeatureELR)
+	}
+	return nil
+}
+
+// checkNewMinISR checks a topic's min.insync.replicas only when it changes. A reassignment may have removed replicas
+// since it was set, and that must not block changes of other keys.
+func (c *configuring) checkNewMinISR(resource fsm.ConfigResource, was, now map[string]string) *controllerv1.Error {
+	topic, ok := c.img.TopicByName(resource.Name)
+	if !ok || resource != fsm.TopicResource(resource.Name) || was[topicconfig.MinInSyncReplicas] == now[topicconfig.MinInSyncReplicas] {
+		return nil
+	}
+	factor := math.MaxInt
+	for _, p := range topic.Partitions() {
+		factor = min(factor, len(p.Replicas)-len(p.Removing))
+	}
+	return checkMinISR(now, factor)
+}
+
+// checkMinISR refuses a topic's own min.insync.replicas above its replication factor. Kafka accepts the value, and then
+// acknowledges records with fewer copies than it asks for.
+func checkMinISR(configs map[string]string, factor int) *controllerv1.Error {
+	if n, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.MinInSyncReplicas])); err == nil && n > factor {
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
+			"%s=%d is larger than the replication factor %d; set at most %[3]d, or give the topic more replicas", topicconfig.MinInSyncReplicas, n, factor)
 	}
 	return nil
 }

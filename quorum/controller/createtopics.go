@@ -110,6 +110,9 @@ func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTo
 	if err != nil {
 		return refused(err)
 	}
+	if err := checkMinISR(configs, len(partitions[0].replicas)); err != nil {
+		return refused(err)
+	}
 	if err := c.permit(t.GetName(), configs, partitions); err != nil {
 		return refused(err)
 	}

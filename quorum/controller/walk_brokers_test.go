@@ -275,16 +275,17 @@ func (w *brokerWalk) create() {
 	}
 	w.topics++
 	name := fmt.Sprint("t", w.topics)
-	topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: 2, ReplicationFactor: int32(1 + w.pick(3))}
+	factor := 1 + w.pick(3)
+	topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: 2, ReplicationFactor: int32(factor)}
 	if w.pick(2) == 0 {
 		ids := []int32{1, 2, 3, 4}
 		at := w.pick(4)
 		topic.NumPartitions, topic.ReplicationFactor = -1, -1
-		topic.Assignments = []*controllerv1.ReplicaAssignment{{BrokerIds: slices.Concat(ids[at:], ids[:at])[:1+w.pick(3)]}}
+		topic.Assignments = []*controllerv1.ReplicaAssignment{{BrokerIds: slices.Concat(ids[at:], ids[:at])[:factor]}}
 	}
 	topic.Configs = []*controllerv1.TopicConfig{
 		{Key: "unclean.leader.election.enable", Value: proto.String(fmt.Sprint(w.pick(4) == 0))},
-		{Key: "min.insync.replicas", Value: proto.String(fmt.Sprint(1 + w.pick(2)))},
+		{Key: "min.insync.replicas", Value: proto.String(fmt.Sprint(min(1+w.pick(2), factor)))},
 	}
 	commit(w.world, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 	if made, ok := w.img.TopicByName(name); ok {

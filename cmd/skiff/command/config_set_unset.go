@@ -148,9 +148,9 @@ func (t configTarget) warnings(changes []*controllerv1.ConfigChange) []string {
 		configs[c.GetKey()] = c.Value
 	}
 	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
-		return configWarnings(topicconfig.Lookup, configs, 0)
+		return configWarnings(topicconfig.Lookup, configs)
 	}
-	return configWarnings(topicconfig.LookupServer, configs, 0)
+	return configWarnings(topicconfig.LookupServer, configs)
 }
 
 // item converts the controller's result for the resource, and adds a next step to errors.

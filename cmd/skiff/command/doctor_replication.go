@@ -213,3 +213,22 @@ func (s *brokerSurvey) durabilityNotes() (notes []string) {
 	}
 	return notes
 }
+
+// cappedMinISRNotes names the partitions with fewer replicas than min.insync.replicas. The controller refuses such a
+// value for a topic, but the cluster's default or a reassignment can still cause it.
+func (s *brokerSurvey) cappedMinISRNotes() []string {
+	var capped partitionTally
+	for topic := range s.image.Topics() {
+		minISR := int(topicconfig.Of(s.image, nil, topic.Name()).MinInSyncReplicas)
+		for n, p := range topic.Partitions() {
+			if len(p.Replicas) < minISR {
+				capped = capped.with(topic.Name(), n)
+			}
+		}
+	}
+	if capped.count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d partitions have fewer replicas than min.insync.replicas, so acks=all stores fewer copies, for example %s; "+
+		"add replicas with `skiff reassign`, or lower min.insync.replicas of the topic", capped.count, capped.example)}
+}

@@ -62,7 +62,7 @@ func (f *finder) topicCreate() *cobra.Command {
 					table.Add(a.Topic, topicID(a.ID), a.NumPartitions, a.ReplicationFactor)
 				}
 				if len(created) > 0 {
-					for _, line := range configWarnings(topicconfig.Lookup, configs, int(created[0].Replicas)) {
+					for _, line := range configWarnings(topicconfig.Lookup, configs) {
 						fmt.Fprintln(output.Escape(cmd.ErrOrStderr()), line)
 					}
 				}

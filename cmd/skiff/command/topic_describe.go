@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -111,13 +112,18 @@ func describedHead() output.Rows {
 	return output.Rows{Head: []string{"topic", "partition", "leader", "leader epoch", "replicas", "isr", "offline", "configs"}}
 }
 
+func (d describedTopic) hasFewerReplicasThan(minISR string) bool {
+	n, err := strconv.Atoi(strings.TrimSpace(minISR))
+	return err == nil && len(d.Partitions) > 0 && len(d.Partitions[0].Replicas) < n
+}
+
 func (d describedTopic) addTo(table *output.Rows) {
 	var configs []string
 	for _, key := range slices.Sorted(maps.Keys(d.Configs)) {
 		config := key + "=" + d.Configs[key]
 		if k, ok := topicconfig.Lookup(key); ok && k.NoEffect != "" {
 			config += " (no effect)"
-		} else if ok && len(d.Partitions) > 0 && whyIneffective(k, d.Configs[key], len(d.Partitions[0].Replicas)) != "" {
+		} else if key == topicconfig.MinInSyncReplicas && d.hasFewerReplicasThan(d.Configs[key]) {
 			config += " (capped at the replication factor)"
 		}
 		configs = append(configs, config)
