@@ -127,11 +127,19 @@ func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 
 // recordFetched records the records of a response against the consumer's quota, and returns the throttle time. It empties
 // the response if other connections have used up the quota meanwhile, for example because all waited for the same record.
+//
+// A response has at least one record batch, whatever its limit. If it does not fit below the ceiling, it waits until it
+// does. An empty response instead would let consumers with smaller batches starve this one.
 func (c *conn) recordFetched(resp *kmsg.FetchResponse) time.Duration {
-	wait, recorded := c.server.quotas.recordWithinBurst(c.usage.byteRate, float64(recordBytes(resp)), byteThrottleMax)
+	s, quota := c.server, c.usage.byteRate
+	delay, recorded := s.quotas.reserveWithinBurst(quota, float64(recordBytes(resp)), byteThrottleMax)
 	if !recorded {
 		resp.Topics = []kmsg.FetchResponseTopic{}
+	} else if delay > 0 {
+		s.countThrottle(quota, delay)
+		s.pause(delay)
 	}
+	wait := s.quotas.record(quota, 0, byteThrottleMax)
 	if len(resp.Topics) == 0 {
 		return max(wait, time.Millisecond) // clients accept an empty response only with a throttle time
 	}

@@ -138,6 +138,36 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 	}
 }
 
+// A request or a record batch cannot be split. Only one that exceeds 15 s of the quota lets a client get more than 1.5
+// times its quota, and then by no more than its own size.
+func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
+	const rate = 10_000
+	for _, kB := range []int{35, 95, 125, 149, 250, 1000} {
+		for _, key := range []string{fsm.ProducerByteRate, fsm.ConsumerByteRate} {
+			synctest.Test(t, func(t *testing.T) {
+				ts := newTestServer(t, nil)
+				ts.setQuota(t, eachClientID, key, rate)
+				var batches atomic.Int64
+				ts.replicas.appending = func() { batches.Add(1) }
+				ts.replicas.fetch = func(context.Context, replica.FetchRequest) []replica.FetchResult {
+					return []replica.FetchResult{{Records: make([]byte, 1000*kB)}}
+				}
+				fetch := fetchOf("foo", 7, 0, 0)
+				fetch.Version = 12
+				req := map[string]kmsg.Request{fsm.ProducerByteRate: produceKB(t, kB, 1), fsm.ConsumerByteRate: fetch}[key]
+				reconnecting(ts, 1, req, func(resp kmsg.Response) {
+					if fetched, ok := resp.(*kmsg.FetchResponse); ok && recordBytes(fetched) > 0 {
+						batches.Add(1)
+					}
+				})
+				if got, most := int(batches.Load())*1000*kB, 30*rate+max(15*rate, 1000*kB); got < 30*rate*9/10 || got > most {
+					t.Errorf("%s with batches of %d kB: %d bytes in 30 s, want at least 90 %% of the quota and at most %d", key, kB, got, most)
+				}
+			})
+		}
+	}
+}
+
 func TestARequestThatWaitsForItsQuotaHoldsNoMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)

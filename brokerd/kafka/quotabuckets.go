@@ -96,23 +96,28 @@ func (t *quotaBuckets) record(q fsm.Quota, amount float64, waitMax time.Duration
 	return wait
 }
 
-// recordWithinBurst is like record, but records nothing if the usage is above the burst already.
-func (t *quotaBuckets) recordWithinBurst(q fsm.Quota, amount float64, waitMax time.Duration) (wait time.Duration, recorded bool) {
+// reserveWithinBurst is like reserve, but records nothing if the usage is above the burst already. So the wait is at most
+// the burst.
+func (t *quotaBuckets) reserveWithinBurst(q fsm.Quota, amount float64, waitMax time.Duration) (wait time.Duration, recorded bool) {
 	t.update(q, func(b *quotaBucket) {
-		wait = t.add(b, 0, waitMax)
-		if recorded = wait == 0 || amount == 0; recorded {
-			wait = t.add(b, amount, waitMax)
+		if recorded = amount == 0 || t.add(b, 0, waitMax) == 0; recorded && amount > 0 {
+			wait = t.untilFits(b, amount)
+			t.add(b, amount, waitMax)
 		}
 	})
 	return wait, recorded
 }
 
-// reserve records amount before the work, and returns the time until it fits below the ceiling. An amount above the
-// ceiling waits until the bucket is empty. Each call sees the earlier reservations, so callers proceed in order.
-// Nothing is reserved if the wait is longer than quotaWaitMax.
+// untilFits returns the time until amount fits below the ceiling. A larger amount fits when the bucket is empty.
+func (t *quotaBuckets) untilFits(b *quotaBucket, amount float64) time.Duration {
+	return b.until(max(0, t.ceiling(b)-amount))
+}
+
+// reserve records amount before the work, and returns the time until it fits. Each call sees the earlier reservations,
+// so callers proceed in order. Nothing is reserved if the wait is longer than quotaWaitMax.
 func (t *quotaBuckets) reserve(q fsm.Quota, amount float64, waitMax time.Duration) (reserved float64, wait time.Duration) {
 	t.update(q, func(b *quotaBucket) {
-		if wait = b.until(max(0, t.ceiling(b)-amount)); wait <= quotaWaitMax {
+		if wait = t.untilFits(b, amount); wait <= quotaWaitMax {
 			reserved = amount
 			t.add(b, amount, waitMax)
 		}
