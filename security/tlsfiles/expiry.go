@@ -2,6 +2,7 @@ package tlsfiles
 
 import (
 	"crypto/x509"
+	"slices"
 	"time"
 )
 
@@ -10,7 +11,19 @@ const reconnectBefore = time.Hour
 
 // KeepAfterExpiry marks the peer as a node of the cluster. Its connection then outlives its certificate, with a warning,
 // because a forgotten renewal must not stop replication or the quorum (ADR 0088).
-func (c *Conn) KeepAfterExpiry() { c.node.Store(true) }
+//
+// It does nothing if the certificate is only for clients and has no node name. Its holder may be a super user, who can
+// pose as a node.
+func (c *Conn) KeepAfterExpiry() {
+	if len(c.Peer.Nodes) > 0 || len(c.chain) > 0 && !onlyForClients(c.chain[0]) {
+		c.node.Store(true)
+	}
+}
+
+func onlyForClients(leaf *x509.Certificate) bool {
+	usages := leaf.ExtKeyUsage
+	return len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny)
+}
 
 // watchExpiry arranges to close an accepted connection when the client's certificate or its CA expires.
 func (c *Conn) watchExpiry() {
