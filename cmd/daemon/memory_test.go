@@ -32,6 +32,14 @@ func TestLimitIsTheSmallerOfContainerAndMachine(t *testing.T) {
 	}
 }
 
+func TestASmallContainerKeepsMoreMemoryOutsideTheRuntime(t *testing.T) {
+	for available, want := range map[uint64]uint64{128e6: 96e6, 256e6: 192e6, 400e6: 336e6, 1000e6: 850e6} {
+		if got := RuntimeShare(available); got != want {
+			t.Errorf("the runtime gets %d of %d bytes, want %d", got, available, want)
+		}
+	}
+}
+
 func TestRuntimeGetsALimit(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)

@@ -14,15 +14,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 const (
-	// containerBytes is the memory of a small container. The broker gives 85 % of it to the Go runtime.
-	containerBytes, runtimeBytes = 256_000_000, containerBytes * 85 / 100
-	floodConnections             = 200
+	// containerBytes is the memory of a small container.
+	containerBytes   = 256_000_000
+	floodConnections = 200
 )
+
+// runtimeBytes is the soft limit that a broker would set in that container.
+var runtimeBytes = int64(daemon.RuntimeShare(containerBytes))
 
 // listOf returns n items with different names.
 func listOf[T any](n int, item func(name string) T) []T {
