@@ -34,6 +34,17 @@ func (n *Node) certificates() controller.Certificates {
 	return c
 }
 
+// adviseDenial logs the command that denies the certificate of a member that has left. The quorum cannot deny it by itself:
+// after Kafka's RemoveRaftVoter or an automatic join, a node often returns with the same certificate and an empty disk.
+func (m *member) adviseDenial(id int32) {
+	if m.cfg.TLS == nil {
+		return
+	}
+	_, replaced := m.reconciler.state().Target(id)
+	m.logger.Warn("the certificate of a former quorum node works until it is denied", "node", id,
+		"fix", "if `skiff pki denied` does not list it and no process needs it, run `"+access.DenyCommand(m.cfg.TLS.NodePolicy().Cluster, id, replaced)+"`")
+}
+
 // checkLockout implements [rpc.Deps.CheckLockout]. A member that does not respond may be denied, for example because its
 // machine was stolen.
 func (m *member) checkLockout(ctx context.Context, list principal.DenyList) error {

@@ -215,6 +215,8 @@ func TestOnlyANodesConnectionOutlivesItsCertificate(t *testing.T) {
 		admin, named, unnamed := q.connect(q.as(pki.Client("admin"), soon)), q.connect(q.as(pki.Broker(1), soon)), q.connect(q.as(pki.Broker(2), soon, pkitest.NoNodeName))
 		_, err := q.register(unnamed, 2)
 		q.want(err, "")
+		_, err = q.register(admin, 3) // without node.identity=certificate, a super user may pose as a broker
+		q.want(err, "")
 		for _, wantForAdmin := range []string{"", "refused our certificate"} {
 			_, err = q.status(admin)
 			q.want(err, wantForAdmin)
@@ -223,6 +225,38 @@ func TestOnlyANodesConnectionOutlivesItsCertificate(t *testing.T) {
 				q.want(err, "")
 			}
 			time.Sleep(2 * time.Minute)
+		}
+	})
+}
+
+func TestTheControllerLogsHowToDenyAVoterThatKafkaHasRemoved(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 3, "required", access.Settings{})
+		raw, err := q.Net.Host("caller").Dial(t.Context(), q.Active().Addr)
+		q.want(err, "")
+		conn, err := q.as(pki.Client("admin")).Connect(t.Context(), raw, q.Active().Addr)
+		q.want(err, "")
+		defer conn.Close()
+		node := q.Others(q.Active())[0]
+		q.want(kafkaClient{t, wire.NewConn(conn, wire.Options{Timeout: time.Minute})}.remove(node), "")
+		time.Sleep(time.Second)
+		q.wantLogged(fmt.Sprintf("`skiff pki deny skiff://test/controller/%d`", node.ID), 1)
+	})
+}
+
+func TestARecoveryNamesTheNodesThatItDrops(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 3, "required", access.Settings{})
+		q.Crash(q.Nodes[1])
+		q.Crash(q.Nodes[2])
+		options := q.BootstrapOptions()
+		options.TLS = q.as(pki.Client("admin"))
+		for _, attempt := range []string{"first", "repeated"} {
+			done, err := bootstrap.Recover(t.Context(), q.Voters()[:1], bootstrap.Recovery{Lost: []int32{102, 103}}, options)
+			q.want(err, "")
+			if got := done.Report.FormerNodes; !slices.Equal(got, []int32{102, 103}) {
+				t.Errorf("the %s recovery reports the former nodes %v", attempt, got)
+			}
 		}
 	})
 }

@@ -77,6 +77,9 @@ func (r *reconciler) maybeStep() bool {
 		return false
 	}
 	logger.Info("membership step done", "voters", len(r.m.voters()))
+	if step.Action == membership.Remove {
+		r.m.adviseDenial(step.Member.NodeID)
+	}
 	return step.Action != membership.Transfer
 }
 

@@ -339,6 +339,7 @@ func TestAnEmptyNodeJoinsOnlyWithItsOwnCertificate(t *testing.T) {
 			return slices.ContainsFunc(s.GetVoters(), func(v *quorumv1.Voter) bool { return slices.Equal(v.GetDirectoryId(), peerOf(node).Directory.Bytes()) })
 		})
 		q.AwaitSame()
+		q.wantLogged(fmt.Sprintf("`skiff pki deny skiff://test/controller/%d --except NEW_CERTIFICATE_FILE`", node.ID), 1)
 	})
 }
 

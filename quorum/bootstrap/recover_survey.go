@@ -108,6 +108,9 @@ func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 	f.report = f.choice.Report(brokers)
 	for _, m := range f.choice.Members(f.image) {
 		f.addAddresses(m.Addresses)
+		if !f.isNewVoter(recovery.Survivor{NodeID: m.NodeID, Directory: m.Directory}) && !slices.Contains(f.report.FormerNodes, m.NodeID) {
+			f.report.FormerNodes = append(f.report.FormerNodes, m.NodeID)
+		}
 	}
 	return nil
 }

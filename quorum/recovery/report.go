@@ -37,6 +37,8 @@ type Report struct {
 	Lost Proof `json:"lost"`
 	// Unknown covers all later offsets. No witness shows whether they were ever written.
 	Unknown Unknown `json:"unknown"`
+	// FormerNodes holds the ids of the old members whose directories are not in the new quorum.
+	FormerNodes []int32 `json:"former_nodes,omitempty"`
 	// Warnings describes copies that were unusable or damaged.
 	Warnings []string `json:"warnings"`
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -11,7 +12,9 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/access"
 	"github.com/skiffmq/skiff/security/principal"
 )
 
@@ -37,15 +40,12 @@ func (q *quorumChange) findOldCertificate(ctx context.Context) *oldCertificate {
 	ctx, cancel := context.WithTimeout(ctx, q.f.timeout)
 	defer cancel()
 	nodes := controllerNames(ctx, q.client)
-	if len(nodes) == 0 {
-		return &oldCertificate{command: "skiff pki deny --cert OLD_CERTIFICATE_FILE"}
-	}
 	old := &oldCertificate{
-		name:   principal.Node{Cluster: nodes[0].Cluster, Role: principal.Controller, ID: q.req.GetNodeId()}.String(),
-		shared: slices.ContainsFunc(nodes, func(n principal.Node) bool { return n.Role == principal.Broker }),
+		shared:  slices.ContainsFunc(nodes, func(n principal.Node) bool { return n.Role == principal.Broker }),
+		command: access.DenyCommand(clusterOf(nodes), q.req.GetNodeId(), q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE),
 	}
-	if old.command = "skiff pki deny " + old.name; q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE {
-		old.command += " --except NEW_CERTIFICATE_FILE"
+	if len(nodes) > 0 {
+		old.name = principal.Node{Cluster: nodes[0].Cluster, Role: principal.Controller, ID: q.req.GetNodeId()}.String()
 	}
 	return old
 }
@@ -53,8 +53,28 @@ func (q *quorumChange) findOldCertificate(ctx context.Context) *oldCertificate {
 // adviseDenial prints the command that denies the old certificate.
 func (q *quorumChange) adviseDenial(old *oldCertificate) {
 	if old != nil {
-		fmt.Fprintf(q.f.stderr, "an old certificate of node %d can read all credentials until it is denied; if no process needs it, run `%s`\n",
-			q.req.GetNodeId(), config.Printable(old.command))
+		printDenyCommand(q.f.stderr, q.req.GetNodeId(), old.command)
+	}
+}
+
+func printDenyCommand(w io.Writer, id int32, command string) {
+	fmt.Fprintf(w, "an old certificate of node %d can read all credentials until it is denied; if no process needs it, run `%s`\n", id, config.Printable(command))
+}
+
+// adviseDenials prints the commands that deny the nodes that a restore or a recovery has left behind. It denies nothing,
+// because such nodes often return with an empty disk.
+func (f *finder) adviseDenials(ctx context.Context, w io.Writer, former []int32, voters []bootstrap.Voter) {
+	if store, err := f.quorumTLS(); err != nil || store == nil || len(former) == 0 {
+		return
+	}
+	cluster := ""
+	if c, err := f.dialQuorum([]string{voters[0].Address}); err == nil {
+		defer c.Close()
+		status, _ := c.QuorumStatus(ctx, voters[0].Address) // without it, the command names a file
+		cluster = clusterOf(nodeNames(status))
+	}
+	for _, id := range former {
+		printDenyCommand(w, id, access.DenyCommand(cluster, id, slices.ContainsFunc(voters, func(v bootstrap.Voter) bool { return v.NodeID == id })))
 	}
 }
 

@@ -105,6 +105,9 @@ func (r *recovering) run(ctx context.Context) error {
 	if err != nil {
 		return recoverError(err)
 	}
+	if !r.dryRun {
+		r.f.adviseDenials(ctx, r.stderr, done.Report.FormerNodes, voters)
+	}
 	return r.finish(ctx, done)
 }
 

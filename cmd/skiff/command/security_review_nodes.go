@@ -19,12 +19,25 @@ import (
 // controllerNames returns the node names in the active controller's certificate. It returns none if it cannot get them.
 func controllerNames(ctx context.Context, c *client.Client) []principal.Node {
 	status, _ := c.ActiveStatus(ctx)
+	return nodeNames(status)
+}
+
+// nodeNames returns the node names in a quorum node's certificate. status may be nil.
+func nodeNames(status *quorumv1.StatusResponse) []principal.Node {
 	certificate, err := x509.ParseCertificate(status.GetTls().GetCertificate())
 	if err != nil {
 		return nil
 	}
 	nodes, _ := principal.NodesOf(certificate) // the handshake has checked the names
 	return nodes
+}
+
+// clusterOf returns the cluster in the names of one certificate, or "".
+func clusterOf(names []principal.Node) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return names[0].Cluster
 }
 
 // warnOfRemovedNodes names the nodes that have left a cluster with TLS, and whose names are not denied.

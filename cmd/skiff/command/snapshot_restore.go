@@ -104,6 +104,13 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	if err != nil {
 		return restoreError(err)
 	}
+	if r.replace && !r.dryRun {
+		var former []int32
+		for node := range img.Controllers() {
+			former = append(former, node.ID)
+		}
+		r.f.adviseDenials(ctx, r.stderr, former, voters)
+	}
 	return r.report(path, restored)
 }
 
