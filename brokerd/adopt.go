@@ -239,10 +239,21 @@ func (a *Adoption) notNeeded(found bool) string {
 		return ""
 	case a.Ours.Lineage().ID == theirs.ID:
 		return fmt.Sprintf("the broker follows lineage %s already", theirs.ID)
-	case theirs.Descends(a.Ours.Lineage().ID):
+	case theirs.Descends(a.Ours.Lineage().ID) && !a.hasLostDenials():
 		return fmt.Sprintf("the quorum's lineage %s continues the broker's lineage %s; just start the broker", theirs.ID, a.Ours.Lineage().ID)
 	}
 	return ""
+}
+
+// hasLostDenials reports whether the broker denies certificates that the quorum does not. They may be those of the quorum
+// itself. The broker then cannot follow it, and must not take the word of a denied certificate that it is valid again.
+func (a *Adoption) hasLostDenials() bool {
+	for ours := range a.Ours.Denials() {
+		if theirs, _ := a.cfg.Theirs.Denial(ours.Name); theirs != ours {
+			return true
+		}
+	}
+	return false
 }
 
 // strayReason returns why a replica must become a stray, or "" if it can stay.

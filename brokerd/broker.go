@@ -198,11 +198,10 @@ func (b *Broker) openMetadata() error {
 		return fmt.Errorf("watch the metadata directory: %w", err)
 	}
 	b.metadata, b.past = follower, follower.Image()
-	if b.past == nil {
-		b.past = previousMetadata(b.cfg.MetadataDir)
-	}
 	if b.past != nil {
 		b.applyDenials(b.past)
+	} else {
+		b.past = previousMetadata(b.cfg.MetadataDir) // its denials may cover the adopting quorum
 	}
 	b.metadata.Subscribe(b.metadataChanged)
 	return nil

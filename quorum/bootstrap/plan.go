@@ -263,6 +263,9 @@ func (f *flow) newPlan() (*quorumv1.Plan, error) {
 	if f.restore == nil {
 		return plan, nil
 	}
+	if err := f.refuseDeniedVoters(); err != nil {
+		return nil, err
+	}
 	params := f.restore.known
 	params.ClusterID, params.UUID = clusterID, fsm.UUID(plan.GetLineage().GetUuid())
 	plan.Lineage.Number = params.Number

@@ -175,7 +175,11 @@ func (c *Conn) identify(check func([]*x509.Certificate) (principal.Peer, error))
 	return func(state tls.ConnectionState) error {
 		peer, err := check(state.PeerCertificates)
 		if err == nil && len(state.PeerCertificates) > 0 {
-			err = c.store.CheckDenied(peer)
+			if err = c.store.CheckDenied(peer); err != nil && c.usage == x509.ExtKeyUsageServerAuth {
+				err = &tls.CertificateVerificationError{
+					UnverifiedCertificates: state.PeerCertificates, Err: fmt.Errorf("%w; if a restore has removed it from that list, see docs/restore.md", err),
+				}
+			}
 		}
 		switch {
 		case err == nil:

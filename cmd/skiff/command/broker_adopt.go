@@ -51,7 +51,8 @@ func (f *finder) brokerAdopt() *cobra.Command {
 		Use:   "adopt --data-dir DIR --controllers HOST:PORT,...",
 		Short: "Attach a stopped broker to a restored quorum, if it does not join automatically",
 		Long: `Attach a stopped broker to a restored quorum. Brokers normally join a restored quorum automatically.
-This command is needed if the broker has already joined a different restore of the same snapshot.
+This command is needed if the broker has already joined a different restore of the same snapshot,
+or if it denies the certificates of the restored quorum.
 
 The command changes the broker's data directory, but deletes no records:
   - Replicas of partitions that still wait for a leader are kept, and take part in the election.
