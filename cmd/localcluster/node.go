@@ -57,6 +57,8 @@ type View struct {
 	Restarts int `json:"restarts"`
 	// LastExit describes the most recent exit, for example "signal: killed". It is empty before the first one.
 	LastExit string `json:"last_exit"`
+	// ExitCause is the last line of the log if the state is Failed or Refused.
+	ExitCause string `json:"exit_cause,omitempty"`
 }
 
 // command is a request to the goroutine of a node.
@@ -112,6 +114,9 @@ func (n *node) publish() {
 	v := View{State: n.state, Restarts: n.restarts, LastExit: n.lastExit}
 	if n.cmd != nil {
 		v.PID = n.cmd.Process.Pid
+	}
+	if n.state == Failed || n.state == Refused {
+		v.ExitCause = lastLogLine(n.where.log(n.spec.Name))
 	}
 	n.view.Store(&v)
 }

@@ -41,7 +41,7 @@ func (s *brokerSurvey) addTo(r *doctorReport) {
 func (s *brokerSurvey) causes() []*problem {
 	var list []*problem
 	for _, b := range s.brokers {
-		p := cmp.Or(b.expiredCertificate(s.now), b.problem(s.image), s.listenerProblem(b))
+		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b), b.problem(s.image), s.listenerProblem(b))
 		if p != nil && p.Kind == problemNodeDown && b.isAwaited(s.image) {
 			p.Fix += "; " + awaitedFix
 		}

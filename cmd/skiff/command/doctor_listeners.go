@@ -6,7 +6,10 @@ import (
 	"slices"
 	"time"
 
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 // certificateProblem returns a problem if this command rejects the certificate of the listener that it would use.
@@ -41,6 +44,52 @@ func (b *probedBroker) expiredCertificate(now time.Time) *problem {
 	}
 	return newProblem(problemCertificate, "check the clocks; then run `skiff pki renew` and install the new files for "+b.name(),
 		"the certificate of %s on listener %s expired at %s", b.name(), listener, expires.UTC().Format(time.RFC3339))
+}
+
+// unusableCertificate returns a problem if its certificate keeps a broker from the quorum, so that it cannot report the cause.
+func (s *brokerSurvey) unusableCertificate(b *probedBroker) *problem {
+	if !b.Fenced && !b.silent && b.localFix == "" || b.HeldFenced() {
+		return nil
+	}
+	if name := s.deniedName(b); name != "" {
+		return newProblem(problemCertificate,
+			fmt.Sprintf("`skiff pki denied` shows why; give the broker a certificate that is not denied, or run `skiff pki allow %s`; if it is gone for good, run `skiff broker unregister %d`", name, b.ID),
+			"the certificate of %s is denied as %s", b.name(), name)
+	}
+	return cmp.Or(s.local.certificateExit(b.name(), b.ID), b.stoppedWithBadCertificate(s.now))
+}
+
+// deniedName returns the name under which the metadata denies the broker's certificate, or "".
+func (s *brokerSurvey) deniedName(b *probedBroker) string {
+	name := principal.Node{Cluster: s.cluster, Role: principal.Broker, ID: b.ID}.String()
+	if d, denied := s.image.Denial(name); denied && d.SuccessorKey == "" {
+		return name
+	}
+	list := access.DenyList(s.image)
+	for _, p := range b.probes {
+		if name, denied := list.Covers(p.holder); denied {
+			return name
+		}
+	}
+	return ""
+}
+
+// stoppedWithBadCertificate returns a problem if the last report of a stopped broker shows that it cannot start again.
+func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *problem {
+	if client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED || b.health.GetExitError() != "" {
+		return nil
+	}
+	for _, c := range b.health.GetCertificates() {
+		trouble := c.GetReloadError()
+		if expires := time.UnixMilli(c.GetExpiresMs()); trouble == "" && c.GetExpiresMs() > 0 && expires.Before(now) {
+			trouble = "the certificate expired at " + expires.UTC().Format(time.RFC3339)
+		}
+		if trouble != "" {
+			return newProblem(problemCertificate, "install a valid certificate of the cluster's CA, then "+b.startFix(),
+				"%s is down, and cannot start with the certificate files that it last reported for listener %s: %s", b.name(), c.GetListener(), trouble)
+		}
+	}
+	return nil
 }
 
 // listenerProblem returns a problem if clients cannot use a listener of a running broker.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
@@ -17,6 +18,16 @@ type localFixes struct {
 	cluster string
 	// nodes has the advice for each node that is stopped, paused or isolated, by node id.
 	nodes map[int32]string
+	// exits has the last log line of each node that has exited by itself.
+	exits map[int32]string
+}
+
+// certificateExit returns a problem if a node has exited because of its certificate. It cannot report that to the quorum.
+func (l localFixes) certificateExit(name string, id int32) *problem {
+	if !strings.Contains(l.exits[id], "TLS of listener") {
+		return nil
+	}
+	return newProblem(problemCertificate, "install a valid certificate of the cluster's CA (`skiff pki show` lists them); "+l.nodes[id], "%s has exited: %s", name, l.exits[id])
 }
 
 // fetchLocalFixes asks `skiff up` for the state of its processes. If that fails, the general advice applies.
@@ -43,7 +54,7 @@ func (f *finder) fetchLocalFixes(ctx context.Context) localFixes {
 
 // localFixesOf appends flags to each command.
 func localFixesOf(nodes []localcluster.Node, flags string) localFixes {
-	fixes := localFixes{nodes: map[int32]string{}}
+	fixes := localFixes{nodes: map[int32]string{}, exits: map[int32]string{}}
 	for _, n := range nodes {
 		switch {
 		case n.State == localcluster.Paused:
@@ -52,6 +63,7 @@ func localFixesOf(nodes []localcluster.Node, flags string) localFixes {
 			fixes.nodes[n.ID] = fmt.Sprintf("start node %d with `skiff node restart %s%s`", n.ID, n.Name, flags)
 		case n.State == localcluster.Failed || n.State == localcluster.Refused:
 			fixes.nodes[n.ID] = fmt.Sprintf("read %s, then start node %d with `skiff node restart %s%s`", n.Log, n.ID, n.Name, flags)
+			fixes.exits[n.ID] = n.ExitCause
 		case n.Isolated:
 			fixes.nodes[n.ID] = fmt.Sprintf("run `skiff node heal %s%s`", n.Name, flags)
 		}

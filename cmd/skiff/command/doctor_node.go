@@ -81,7 +81,7 @@ func (s quorumStatus) voterProblem(known *nodeStatus, v quorumVoter, n nodeStatu
 	case member.GetLeaving():
 		return nil // diagnose reports the progress of the change
 	case n.silent() && s.local.nodes[v.ID] != "":
-		return s.missingVoter(n).as(problemNodeDown)
+		return cmp.Or(s.local.certificateExit(n.name(), v.ID), s.missingVoter(n).as(problemNodeDown))
 	case n.State == unreachable && member.GetHealthy():
 		return newProblem(problemAddress, "check the network from this machine, and advertised.listeners of that node",
 			"%s follows the active controller, but does not answer this command at %s", n.name(), n.Address)

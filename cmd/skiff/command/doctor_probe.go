@@ -18,6 +18,7 @@ import (
 	"github.com/skiffmq/skiff/kafka/wire"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/principal"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
@@ -34,6 +35,8 @@ type listenerProbe struct {
 	err   error
 	// expires is the end of the validity of the listener's certificate. It is zero if that was not seen.
 	expires time.Time
+	// holder is the holder of that certificate, or zero.
+	holder principal.Peer
 }
 
 // rejectsClient reports whether the listener works, but does not accept this command's certificate.
@@ -107,6 +110,7 @@ func (p *listenerProbe) handshake(ctx context.Context, store *tlsfiles.Store, ra
 	var invalid error
 	settings.VerifyConnection = func(state tls.ConnectionState) error {
 		p.expires, invalid = state.PeerCertificates[0].NotAfter, verify(state)
+		p.holder, _ = store.Holder(state.PeerCertificates[0]) // no denial covers a malformed certificate
 		if !p.own {
 			return raw.Close()
 		}

@@ -36,6 +36,9 @@ type brokerSurvey struct {
 	// clientAddresses are the brokers' addresses from the command line or a local cluster. If there are any, this
 	// machine is meant to reach the brokers.
 	clientAddresses []string
+	// cluster is the name in the certificates of the nodes. It may be empty.
+	cluster string
+	local   localFixes
 }
 
 // probedBroker is a registered broker with its health report and the result of one connection to each listener.
@@ -120,6 +123,7 @@ func (f *finder) surveyBrokers(ctx context.Context, c *client.Client, status quo
 		return nil, err
 	}
 	s := &brokerSurvey{image: img, now: time.Now(), clientAddresses: slices.Concat(found.brokers, found.tlsBrokers)}
+	s.cluster, s.local = clusterOf(nodeNames(node.result.status)), status.local
 	var probes sync.WaitGroup
 	for b := range img.Brokers() {
 		p := &probedBroker{Broker: b, controller: status.ActiveID, localFix: status.local.nodes[b.ID]}

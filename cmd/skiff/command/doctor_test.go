@@ -227,7 +227,26 @@ func TestDoctorExplainsAFencedBroker(t *testing.T) {
 	}
 }
 
-func TestDoctorFindsFailedDirectoriesAndLeaderlessPartitions(t *testing.T) {
+func TestDoctorRemembersTheCertificateOfAStoppedBroker(t *testing.T) {
+	now, refused := time.Now(), dialError(quorumv1.DialFailure_DIAL_FAILURE_REFUSED)
+	for _, c := range []struct {
+		last      *quorumv1.ListenerCertificate
+		dialError error
+		kind      problemKind
+		text      string
+	}{
+		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() - 1}, refused, problemCertificate, "expired at"},
+		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, refused, problemCertificate, "unknown authority"},
+		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, errors.New("timeout"), problemNodeDown, "timeout"},
+		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() + 1}, refused, problemNodeDown, "does not answer"},
+	} {
+		b := &probedBroker{Broker: &fsm.Broker{ID: 2, Fenced: true}, dialError: c.dialError, healthAge: time.Hour}
+		b.health = &quorumv1.BrokerHealth{Certificates: []*quorumv1.ListenerCertificate{c.last}}
+		checkCause(t, (&brokerSurvey{image: goldenImage(t), brokers: []*probedBroker{b}, now: now}).causes(), c.kind, c.text)
+	}
+}
+
+func goldenImage(t *testing.T) *fsm.Image {
 	file, err := os.Open("../../../fsm/testdata/golden/5-full.snapshot")
 	if err != nil {
 		t.Fatal(err)
@@ -237,6 +256,11 @@ func TestDoctorFindsFailedDirectoriesAndLeaderlessPartitions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return img
+}
+
+func TestDoctorFindsFailedDirectoriesAndLeaderlessPartitions(t *testing.T) {
+	img := goldenImage(t)
 	var partitions, disks doctorReport
 	(&brokerSurvey{image: img}).addTo(&partitions)
 	checkCause(t, partitions.Problems, problemNotReady, "skiff explain b.b-3")
