@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,6 +12,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
@@ -161,4 +165,59 @@ func TestRollingUpgradeWithoutADeadVoter(t *testing.T) {
 	c.Restart("c3")
 	c.AwaitAgreement(patience)
 	awaitCause(t, c.Cluster, "", "")
+}
+
+// With TLS and an authorizer, the quorum checks which broker forwards a request. The previous build names itself differently.
+func TestRollingUpgradeOfASecureCluster(t *testing.T) {
+	if *upgrades == 1 {
+		t.Skip("restarts many nodes; run make upgrades")
+	}
+	previous := harness.PreviousBinary(t)
+	t.Parallel()
+	c := startPreviousBuild(t, previous, harness.Options{Secure: true, Controllers: 1, Brokers: 2})
+	for i, step := range []struct{ node, binary string }{
+		{"c1", c.current}, {"b1", c.current}, {"c1", c.previous}, {"b2", c.current}, {"c1", c.current},
+	} {
+		c.StopNode(step.node)
+		c.startWith(step.node, step.binary)
+		c.AwaitReady(step.node)
+		c.forwardThroughEachBroker(fmt.Sprint("step-", i))
+	}
+	c.retry("feature", "upgrade", "skiff.version=3")
+	c.forwardThroughEachBroker("raised")
+}
+
+// forwardThroughEachBroker creates a topic and an ACL through each of two brokers, and replicates a record of that topic.
+func (c *mixedCluster) forwardThroughEachBroker(prefix string) {
+	cl, err := kgo.NewClient(append(c.KafkaOptions(), kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	c.retry("doctor")
+	for id := 1; id <= 2; id++ {
+		name, broker := fmt.Sprint(prefix, "-through-", id), cl.Broker(id)
+		topics, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{
+			Topic: name, NumPartitions: 1, ReplicationFactor: 2, Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new("2")}},
+		}}}).RequestWith(ctx, broker)
+		if err != nil || topics.Topics[0].ErrorCode != 0 {
+			c.t.Fatalf("create topic %s: %+v, %v", name, topics, err)
+		}
+		acls, err := (&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
+			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
+		}}}).RequestWith(ctx, broker)
+		if err != nil || acls.Results[0].ErrorCode != 0 {
+			c.t.Fatalf("create an ACL for %s: %+v, %v", name, acls, err)
+		}
+		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: name}).FirstErr(); err != nil {
+			c.t.Fatalf("produce to %s: %v", name, err)
+		}
+		if history := skiff(c.t, c.Cluster, "history", "--by", "User:admin"); !strings.Contains(history, name) {
+			c.t.Errorf("the history of the client's user lacks %s:\n%s", name, history)
+		}
+	}
+	c.AwaitAgreement(patience)
 }

@@ -351,6 +351,7 @@ func TestSecureClusterIsRecoveredFromItsBroker(t *testing.T) {
 	if r := done.Report; r.Source != "broker 1" || !done.Confirmed {
 		t.Errorf("confirmed: %t, report:\n%s", done.Confirmed, r)
 	}
+	awaitPrinted(t, c, "`skiff pki deny skiff://local/controller/101 --except NEW_CERTIFICATE_FILE`", "quorum", "recover", "--voters", voterList(c, []string{"c1"}))
 	skiff(t, c, "quorum", "awaiting", "--wait", "--timeout", "55s")
 	c.AwaitAgreement(patience)
 	skiff(t, c, "topic", "describe", "orders")
