@@ -149,7 +149,9 @@ func (c *Conn) request(ctx context.Context, req kmsg.Request, buffer func() *[]b
 func (c *Conn) Close() error {
 	c.closeOnce.Do(func() {
 		close(c.closed)
-		c.closeErr = c.nc.Close()
+		if err := c.nc.Close(); !errors.Is(err, net.ErrClosed) { // a denied or expired certificate has already closed it
+			c.closeErr = err
+		}
 	})
 	return c.closeErr
 }
