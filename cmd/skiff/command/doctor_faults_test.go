@@ -140,6 +140,16 @@ func checkReport(t *testing.T, f *finder, kind problemKind, text string) {
 	checkCause(t, report.Problems, kind, text)
 }
 
+// A script that iterates over the lists fails on null.
+func TestDoctorPrintsEmptyListsForAHealthyCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		report, err := finderOf(replicatedCluster(t, 1, nil).Quorum).examine(t.Context())
+		if err != nil || !report.Healthy || report.Problems == nil || report.Notes == nil {
+			t.Errorf("got %#v (%v), want a healthy report without a nil list", report, err)
+		}
+	})
+}
+
 func TestDoctorChecksTheCertificateOfEveryListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, foreign := pkitest.New(t), pkitest.New(t)
