@@ -181,16 +181,17 @@ verify: ## kill, pause and starve real nodes for a minute while records flow, th
 	$(call TORTURE,60)
 
 .PHONY: torture
-torture: ## run `make verify` for SECONDS=900 (SEED=42 OUT=report.md)
+torture: ## run `make verify` for SECONDS=900 (SEED=42 OUT=report.md), then `make outages` and `make power-cuts`
 	$(call TORTURE,$(SECONDS))
+	@$(MAKE) --no-print-directory outages power-cuts ARGS=
 
 .PHONY: power-cuts
 power-cuts: ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for over five minutes (needs root)
-	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'PowerCut|LostPower|OnlyCompleteLog' ./cmd/test/torture -args -outage 310s
+	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'PowerCut|LostPower|OnlyCompleteLog' ./cmd/test/torture -args -absence 310s
 
 .PHONY: outages
-outages: ## hold each kind of outage for 40 s, and check that `skiff doctor` names it; about 6 minutes (needs root; RUN=disk narrows it)
-	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'TestDoctorNamesWhatMakesAClientFail/$(RUN)' ./cmd/test/torture -args -hold 40s $(ARGS)
+outages: ## hold each kind of outage for 40 s under load, and check that `skiff doctor` names it; about 6 minutes (needs root; RUN=disk narrows it)
+	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run TestDoctorNamesWhatMakesAClientFail ./cmd/test/torture -args -hold 40s -outages '$(RUN)' $(ARGS)
 
 MISTAKES ?= 200
 

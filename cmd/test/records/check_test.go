@@ -79,7 +79,7 @@ func TestCheckFindsEachDoctoredHistory(t *testing.T) {
 }
 
 func TestEveryChangedByteOfAValueIsFound(t *testing.T) {
-	value := encodeValue(ID{Producer: 3, Sequence: 1 << 40}, 100)
+	value := EncodeValue(ID{Producer: 3, Sequence: 1 << 40}, 100)
 	if id, err := decodeValue(value); err != nil || id != (ID{3, 1 << 40}) {
 		t.Fatalf("decodeValue = %v, %v", id, err)
 	}

@@ -111,7 +111,7 @@ func (p *Producer) sendOne(drain context.Context) {
 	p.sent++
 	p.mu.Unlock()
 	key := binary.BigEndian.AppendUint64(nil, id.Sequence%64) // 64 keys: every partition of a usual topic gets some
-	record := &kgo.Record{Key: key, Value: encodeValue(id, p.options.ValueBytes)}
+	record := &kgo.Record{Key: key, Value: EncodeValue(id, p.options.ValueBytes)}
 	p.client.Produce(drain, record, func(r *kgo.Record, err error) { p.answered(id, r, err) })
 }
 

@@ -23,8 +23,8 @@ type ID struct {
 // String returns the ID as producer/sequence.
 func (id ID) String() string { return fmt.Sprintf("%d/%d", id.Producer, id.Sequence) }
 
-// encodeValue returns a value of at least size bytes that carries the ID and a checksum.
-func encodeValue(id ID, size int) []byte {
+// EncodeValue returns a value of at least size bytes that carries the ID and a checksum.
+func EncodeValue(id ID, size int) []byte {
 	value := make([]byte, max(size, valueHeaderBytes))
 	binary.BigEndian.PutUint32(value[0:], id.Producer)
 	binary.BigEndian.PutUint64(value[4:], id.Sequence)
@@ -35,7 +35,7 @@ func encodeValue(id ID, size int) []byte {
 	return value
 }
 
-// decodeValue reads what encodeValue wrote; it returns an error if a byte differs.
+// decodeValue reads what EncodeValue wrote; it returns an error if a byte differs.
 func decodeValue(value []byte) (ID, error) {
 	if len(value) < valueHeaderBytes {
 		return ID{}, fmt.Errorf("value of %d bytes, want at least %d", len(value), valueHeaderBytes)

@@ -3,8 +3,13 @@ package torture
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
+	"net"
+	"os"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -40,15 +45,31 @@ func (r *run) workloadLogin(cluster *harness.Cluster) []kgo.Opt {
 		}
 	}
 	cluster.AwaitAgreement(patience)
-	return []kgo.Opt{cluster.TLSDialer(), kgo.SASL(scram.Auth{User: workloadUser, Pass: workloadPassword}.AsSha512Mechanism())}
+	dialer := cluster.TLSDialer()
+	if r.options.script != nil {
+		dialer = kgo.Dialer(r.dialUntilValid)
+	}
+	return []kgo.Opt{dialer, kgo.SASL(scram.Auth{User: workloadUser, Pass: workloadPassword}.AsSha512Mechanism())}
+}
+
+// dialUntilValid reports the invalid certificate of an outage like a refused connection. The client then retries, instead
+// of failing its records.
+func (r *run) dialUntilValid(ctx context.Context, _, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	conn, err := r.cluster.AdminTLS().Dial(ctx, address)
+	if errors.As(err, new(*tls.CertificateVerificationError)) {
+		err = &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+	}
+	return conn, err
 }
 
 // rotateCertificates renews all certificates at an interval until stop is closed. The second renewal replaces the CA,
-// and happens even in a short run.
+// and happens even in a short run. A script changes the certificates itself.
 func (r *run) rotateCertificates(ctx context.Context, stop <-chan struct{}) error {
 	ticker := time.NewTicker(renewInterval)
 	defer ticker.Stop()
-	for r.options.Secure {
+	for r.options.Secure && r.options.script == nil {
 		select {
 		case <-stop:
 			if r.report.CAChanges > 0 {

@@ -51,14 +51,14 @@ func newChurn(controllers []string, certificate *tlsfiles.Store) (*churn, error)
 	return c, nil
 }
 
-// start runs the clients until ctx is done.
-func (c *churn) start(ctx context.Context, seed uint64) {
+// start runs the clients until ctx is done. pause is the mean time between two requests of a client.
+func (c *churn) start(ctx context.Context, seed uint64, pause time.Duration) {
 	for i := range c.clients {
 		c.running.Go(func() {
 			rng := rand.New(rand.NewPCG(seed, uint64(100+i)))
 			for ctx.Err() == nil {
 				c.askOnce(i, rng)
-				rest(ctx, time.Duration(rng.Int64N(int64(2*lull))))
+				rest(ctx, time.Duration(rng.Int64N(int64(2*pause))))
 			}
 		})
 	}

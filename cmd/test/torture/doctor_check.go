@@ -39,18 +39,18 @@ func (s site) isNamedBy(p problem) bool {
 	})
 }
 
-// check returns an error unless the diagnosis names every site. The first problem must name one of them, because an
-// operator repairs that first.
-func (d diagnosis) check(sites []site) error {
+// check returns an error unless the first problem names one of the sites, because an operator repairs that first. With
+// each, the diagnosis must name the other sites too.
+func (d diagnosis) check(sites []site, each bool) error {
 	if d.exitCode != config.ExitUnhealthy {
 		return fmt.Errorf("doctor exits with %d, want %d", d.exitCode, config.ExitUnhealthy)
 	}
 	for _, s := range sites {
-		if !slices.ContainsFunc(d.Problems, s.isNamedBy) {
+		if each && !slices.ContainsFunc(d.Problems, s.isNamedBy) {
 			return fmt.Errorf("no problem names %v", s)
 		}
 	}
-	if !slices.ContainsFunc(sites, func(s site) bool { return s.isNamedBy(d.Problems[0]) }) {
+	if len(d.Problems) == 0 || !slices.ContainsFunc(sites, func(s site) bool { return s.isNamedBy(d.Problems[0]) }) {
 		return fmt.Errorf("the first problem names none of %v", sites)
 	}
 	if d.Problems[0].Fix == "" {

@@ -72,7 +72,7 @@ func RunMistakes(t testing.TB, o MistakeOptions) {
 func newMistakeRun(t testing.TB) *mistakeRun {
 	t.Helper()
 	r := &mistakeRun{operatedCluster: startOperatedCluster(t), writeLimit: writableWithin, healthLimit: patience}
-	r.must(createTopic(t.Context(), serviceAddresses(r.brokers), false))
+	r.must(tortured.create(t.Context(), serviceAddresses(r.brokers), false))
 	return r
 }
 

@@ -37,7 +37,7 @@ func startOperatedCluster(t testing.TB) *operatedCluster {
 	if err := harness.DisksPossible(harness.Ext4); err != nil {
 		t.Logf("disks cannot be filled: %v", err)
 	} else {
-		c.disks = harness.MountDisks(t, c.dir, harness.Ext4, operatedDiskBytes, everyNode...)
+		c.disks = harness.MountDisks(t, c.dir, harness.Ext4, operatedDiskBytes, nodeNames(3, 3)...)
 	}
 	starter := localcluster.NewStarter()
 	t.Cleanup(starter.Close)

@@ -11,11 +11,16 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
+// carriedMost is how long the prober may have been failing when the next step starts. Otherwise a diagnosis could be due
+// for a fault that has only just begun.
+const carriedMost = 3 * time.Second
+
 // nemesis injects the faults of a schedule; the name comes from Jepsen. After each step all nodes run again.
 type nemesis struct {
-	system *system
-	work   *workload
-	log    func(format string, args ...any)
+	system   *system
+	work     *workload
+	examiner *examiner
+	log      func(format string, args ...any)
 
 	// mu guards what follows.
 	mu     sync.Mutex
@@ -24,8 +29,8 @@ type nemesis struct {
 	slowest time.Duration
 }
 
-func newNemesis(s *system, w *workload, log func(string, ...any)) *nemesis {
-	return &nemesis{system: s, work: w, log: log, counts: map[string]int{}}
+func newNemesis(s *system, w *workload, e *examiner, log func(string, ...any)) *nemesis {
+	return &nemesis{system: s, work: w, examiner: e, log: log, counts: map[string]int{}}
 }
 
 // count notes that something was done.
@@ -35,8 +40,8 @@ func (n *nemesis) count(what string) {
 	n.counts[what]++
 }
 
-// run executes steps until the time is over, then waits for full ISRs. It returns an error if the cluster stalls or a
-// fault cannot be injected.
+// run executes steps until the time is over, then waits for a healthy cluster. It returns an error if the cluster stalls
+// or a fault cannot be injected.
 func (n *nemesis) run(ctx context.Context, schedule *Schedule, until time.Time, stepsMax int) (steps int, err error) {
 	for time.Now().Before(until) && (stepsMax == 0 || steps < stepsMax) && ctx.Err() == nil {
 		step := schedule.Next()
@@ -46,11 +51,24 @@ func (n *nemesis) run(ctx context.Context, schedule *Schedule, until time.Time, 
 		}
 		steps++
 	}
-	return steps, n.system.awaitFullISR(ctx)
+	return steps, n.settle(ctx)
+}
+
+// settle waits until the ISRs are full, the prober succeeds and doctor exits with 0.
+func (n *nemesis) settle(ctx context.Context) error {
+	if err := n.system.awaitFullISR(ctx); err != nil {
+		return err
+	}
+	return n.examiner.awaitHealthy(ctx)
 }
 
 // carryOut carries out one step and waits until the cluster works again.
 func (n *nemesis) carryOut(ctx context.Context, step Step) error {
+	if step.Long { // doctor must name this fault, and not an earlier one
+		if err := n.settle(ctx); err != nil {
+			return err
+		}
+	}
 	errs := make([]error, len(step.Faults))
 	var all sync.WaitGroup
 	for i, f := range step.Faults {
@@ -70,8 +88,8 @@ func (n *nemesis) carryOut(ctx context.Context, step Step) error {
 	if err := await(ctx, "a controller is active", func(context.Context) error { _, err := n.system.active(); return err }); err != nil {
 		return err
 	}
-	if step.AwaitFullISRs {
-		if err := n.system.awaitFullISR(ctx); err != nil {
+	if step.AwaitFullISRs || n.examiner.prober.state().failedFor() > carriedMost {
+		if err := n.settle(ctx); err != nil {
 			return err
 		}
 	}
@@ -107,6 +125,7 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 	if err != nil {
 		return err
 	}
+	n.examiner.expect(fmt.Sprintf("%s %s", f.Kind, name), n.sites(name, f)...)
 	began, what := time.Now(), fmt.Sprintf("%s, %s", f.Kind, f.Role)
 	switch f.Kind {
 	case Kill:
@@ -123,7 +142,7 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 	case Strand:
 		err = n.strand(ctx, name, f)
 	case FillDisk:
-		err = n.fillDisk(ctx, name, f.For)
+		err = n.fillDisk(ctx, name, f)
 	case PowerCut:
 		err = n.cutPower(ctx, []string{name}, f)
 	case Blackout:
@@ -137,6 +156,21 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 	n.count(what)
 	n.log("    %s: %s, ready again after %v", f.Kind, name, time.Since(began).Round(10*time.Millisecond))
 	return nil
+}
+
+// sites returns what a fault at a node hits.
+func (n *nemesis) sites(name string, f Fault) (sites []site) {
+	names := []string{name}
+	if f.Kind == CutLink {
+		return []site{n.system.site(name, n.ends(name, f)[0])}
+	}
+	if f.Kind == Blackout {
+		names = n.blackedOut(name, f)
+	}
+	for _, name := range names {
+		sites = append(sites, n.system.site(name))
+	}
+	return sites
 }
 
 // downAndUp stops a node and restarts it after a delay.
@@ -189,6 +223,7 @@ func (n *nemesis) strand(ctx context.Context, leader string, f Fault) error {
 		return err
 	}
 	for _, name := range followers {
+		n.examiner.expect("pause "+name, n.system.site(name))
 		if err := n.system.do(ctx, name, localcluster.Pause); err != nil {
 			return err
 		}
@@ -226,15 +261,27 @@ func (n *nemesis) followers(ctx context.Context, leader string, partition int32)
 	return names, nil
 }
 
-// fillDisk fills a node's disk for a while, and then restarts the node. The node may exit meanwhile.
-func (n *nemesis) fillDisk(ctx context.Context, name string, full time.Duration) error {
+// fillDisk fills a node's disk for a while. A broker must keep running, and resume by itself. A quorum node may exit, so
+// it is restarted.
+func (n *nemesis) fillDisk(ctx context.Context, name string, f Fault) error {
+	before, err := n.system.node(ctx, name)
+	if err != nil {
+		return err
+	}
 	disk := n.system.disks[name]
-	err := disk.Fill()
-	if err == nil {
-		rest(ctx, full)
+	if err = disk.Fill(); err == nil {
+		rest(ctx, f.For)
 	}
 	if err := errors.Join(err, disk.Free()); err != nil {
 		return err
 	}
-	return n.restart(ctx, name)
+	if f.Role == localcluster.Quorum {
+		return n.restart(ctx, name)
+	}
+	err = errors.Join(n.system.awaitReady(ctx, name), n.work.awaitProgress(ctx), n.system.awaitFullISR(ctx))
+	after, nodeErr := n.system.node(ctx, name)
+	if nodeErr == nil && after.PID != before.PID {
+		return fmt.Errorf("the broker has exited (%s), want it to keep running", after.LastExit)
+	}
+	return errors.Join(err, nodeErr)
 }

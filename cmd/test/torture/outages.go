@@ -16,29 +16,28 @@ import (
 	"github.com/skiffmq/skiff/security/pki/pkitest"
 )
 
-// Outage is a fault that makes clients fail until an operator repairs it.
-type Outage struct {
-	// Name says what happens.
-	Name string
+// outage is a fault that makes clients fail until an operator repairs it.
+type outage struct {
+	name string
 	// sites are what doctor must name.
 	sites  []site
-	inject func(*probedCluster) (repair func())
+	inject func(*stage) (repair func())
 }
 
 // victim is the broker that most outages hit.
 const victim, victimID = "b2", 2
 
-// Outages lists all kinds of outage.
-func Outages() []Outage {
+// outages lists all kinds of outage.
+func outages() []outage {
 	broker, link, quorum := []site{{victimID}}, []site{{victimID, 3}}, []string{"c1", "c2", "c3"}
-	return []Outage{
+	return []outage{
 		{"killed broker", broker, down(localcluster.Kill, victim)},
 		{"stopped broker", broker, down(localcluster.Stop, victim)},
-		{"paused broker", broker, (*probedCluster).pause},
+		{"paused broker", broker, (*stage).pause},
 		{"power cut", broker, powerCut(victim)},
 		{"power cut of two brokers", []site{{victimID}, {3}}, powerCut(victim, "b3")},
 
-		{"isolated broker", broker, (*probedCluster).isolate},
+		{"isolated broker", broker, (*stage).isolate},
 		{"cut from all nodes", broker, sever(BothWays, "b1", "b3", "c1", "c2", "c3")},
 		{"cut from the quorum", broker, sever(BothWays, quorum...)},
 		{"one-way cut from the quorum", broker, sever(Inbound, quorum...)},
@@ -51,9 +50,9 @@ func Outages() []Outage {
 		{"client name does not resolve", broker, advertise("b2.invalid:%[2]d", "%[1]s:%[3]d")},
 		{"wrong replication port", broker, advertise("%[1]s:%[2]d", "%[1]s:1")},
 
-		{"expired certificate", broker, (*probedCluster).expireCertificate},
-		{"certificate for another host", broker, (*probedCluster).certifyAnotherHost},
-		{"certificate of another CA", broker, (*probedCluster).certifyByAnotherCA},
+		{"expired certificate", broker, (*stage).expireCertificate},
+		{"certificate for another host", broker, (*stage).certifyAnotherHost},
+		{"certificate of another CA", broker, (*stage).certifyByAnotherCA},
 
 		{"full disk", broker, diskFault((*harness.Disk).Fill, (*harness.Disk).Free, victim)},
 		{"all disks full", []site{{1}, {2}, {3}}, diskFault((*harness.Disk).Fill, (*harness.Disk).Free, "b1", "b2", "b3")},
@@ -66,115 +65,115 @@ func Outages() []Outage {
 }
 
 // down ends nodes with a verb.
-func down(verb string, names ...string) func(*probedCluster) func() {
-	return func(w *probedCluster) func() {
-		w.doAll(verb, names...)
-		return func() { w.doAll(localcluster.Restart, names...) }
+func down(verb string, names ...string) func(*stage) func() {
+	return func(s *stage) func() {
+		s.doAll(verb, names...)
+		return func() { s.doAll(localcluster.Restart, names...) }
 	}
 }
 
-func (w *probedCluster) doAll(verb string, names ...string) {
-	w.t.Helper()
+func (s *stage) doAll(verb string, names ...string) {
+	s.t.Helper()
 	for _, name := range names {
-		w.must(w.do(w.t.Context(), name, verb))
+		s.must(s.do(s.t.Context(), name, verb))
 	}
 }
 
-func (w *probedCluster) pause() func() {
-	w.cluster.Pause(victim)
-	return func() { w.cluster.Resume(victim) }
+func (s *stage) pause() func() {
+	s.cluster.Pause(victim)
+	return func() { s.cluster.Resume(victim) }
 }
 
-func powerCut(names ...string) func(*probedCluster) func() {
-	return func(w *probedCluster) func() {
-		w.must(w.cutPower(w.t.Context(), names...))
+func powerCut(names ...string) func(*stage) func() {
+	return func(s *stage) func() {
+		s.must(s.cutPower(s.t.Context(), names...))
 		return func() {
 			for _, name := range names {
-				w.must(w.powerOn(w.t.Context(), name))
+				s.must(s.powerOn(s.t.Context(), name))
 			}
 		}
 	}
 }
 
-func (w *probedCluster) isolate() func() {
-	w.cluster.Isolate(victim)
-	return func() { w.cluster.Heal(victim) }
+func (s *stage) isolate() func() {
+	s.cluster.Isolate(victim)
+	return func() { s.cluster.Heal(victim) }
 }
 
 // sever drops the packets between the victim and others.
-func sever(way Way, others ...string) func(*probedCluster) func() {
-	return func(w *probedCluster) func() {
-		w.must(w.drop(victim, others, way))
-		return func() { w.cluster.Heal(victim) }
+func sever(way Way, others ...string) func(*stage) func() {
+	return func(s *stage) func() {
+		s.must(s.drop(victim, others, way))
+		return func() { s.cluster.Heal(victim) }
 	}
 }
 
 // advertise restarts the victim with other advertised addresses. The arguments of both formats are its host, its port for
 // clients and its port for replication.
-func advertise(clients, replication string) func(*probedCluster) func() {
-	return func(w *probedCluster) func() {
-		path := filepath.Join(w.cluster.Dir(), "conf", victim+".properties")
+func advertise(clients, replication string) func(*stage) func() {
+	return func(s *stage) func() {
+		path := filepath.Join(s.cluster.Dir(), "conf", victim+".properties")
 		config, err := os.ReadFile(path)
-		w.must(err)
-		state, err := localcluster.ReadState(w.cluster.Dir())
-		w.must(err)
-		spec := state.Nodes[slices.IndexFunc(state.Nodes, func(s localcluster.Spec) bool { return s.Name == victim })]
+		s.must(err)
+		state, err := localcluster.ReadState(s.cluster.Dir())
+		s.must(err)
+		spec := state.Nodes[slices.IndexFunc(state.Nodes, func(n localcluster.Spec) bool { return n.Name == victim })]
 		line := "advertised.listeners=SASL_SSL://" + clients + ",INTERNAL://" + replication + "\n"
-		repair := w.restartWith(path, fmt.Appendf(config, line, spec.Host, spec.Port, spec.TLSPort))
-		w.cluster.AwaitReady(victim)
+		repair := s.restartWith(path, fmt.Appendf(config, line, spec.Host, spec.Port, spec.TLSPort))
+		s.cluster.AwaitReady(victim)
 		return repair
 	}
 }
 
 // replace replaces a file in one step, and returns a function that brings the old content back.
-func (w *probedCluster) replace(path string, content []byte) (restore func()) {
+func (s *stage) replace(path string, content []byte) (restore func()) {
 	old, err := os.ReadFile(path)
-	w.must(errors.Join(err, os.WriteFile(path+".new", content, 0o600), os.Rename(path+".new", path)))
-	return func() { w.replace(path, old) }
+	s.must(errors.Join(err, os.WriteFile(path+".new", content, 0o600), os.Rename(path+".new", path)))
+	return func() { s.replace(path, old) }
 }
 
 // restartWith restarts the victim with a replaced file. If it can become ready, the caller waits for that. Otherwise
 // the restart alone would explain what the prober and doctor see.
-func (w *probedCluster) restartWith(path string, content []byte) (repair func()) {
-	w.cluster.StopNode(victim)
-	restore := w.replace(path, content)
-	w.cluster.StartNode(victim)
+func (s *stage) restartWith(path string, content []byte) (repair func()) {
+	s.cluster.StopNode(victim)
+	restore := s.replace(path, content)
+	s.cluster.StartNode(victim)
 	return func() {
 		restore()
-		w.cluster.StartNode(victim)
+		s.cluster.StartNode(victim)
 	}
 }
 
 // keystore issues a certificate for the victim, and returns the path and the content of its keystore.
-func (w *probedCluster) keystore(ca *pkitest.CA, change func(*x509.Certificate)) (path string, content []byte) {
-	holder := pki.Broker(victimID, w.wires.Address(victimID), "127.0.0.1", "::1", "localhost")
+func (s *stage) keystore(ca *pkitest.CA, change func(*x509.Certificate)) (path string, content []byte) {
+	holder := pki.Broker(victimID, s.wires.Address(victimID), "127.0.0.1", "::1", "localhost")
 	pair := ca.Issue(holder, change)
-	return w.cluster.Secrets().PKI().Path(holder.Name, pki.KeystoreFile), slices.Concat(pair.KeyPEM, pair.CertPEM)
+	return s.cluster.Secrets().PKI().Path(holder.Name, pki.KeystoreFile), slices.Concat(pair.KeyPEM, pair.CertPEM)
 }
 
 // expireCertificate lets the certificate of a running broker expire. Its connections to other nodes stay open.
-func (w *probedCluster) expireCertificate() func() {
-	return w.replace(w.keystore(w.cluster.CA(), func(c *x509.Certificate) { c.NotAfter = time.Now().Add(5 * time.Second) }))
+func (s *stage) expireCertificate() func() {
+	return s.replace(s.keystore(s.cluster.CA(), func(c *x509.Certificate) { c.NotAfter = time.Now().Add(5 * time.Second) }))
 }
 
-func (w *probedCluster) certifyAnotherHost() func() {
-	repair := w.restartWith(w.keystore(w.cluster.CA(), func(c *x509.Certificate) { c.IPAddresses = c.IPAddresses[1:] }))
-	w.cluster.AwaitReady(victim)
+func (s *stage) certifyAnotherHost() func() {
+	repair := s.restartWith(s.keystore(s.cluster.CA(), func(c *x509.Certificate) { c.IPAddresses = c.IPAddresses[1:] }))
+	s.cluster.AwaitReady(victim)
 	return repair
 }
 
-func (w *probedCluster) certifyByAnotherCA() func() {
+func (s *stage) certifyByAnotherCA() func() {
 	other, err := pki.NewAuthority("local", time.Now())
-	w.must(err)
-	return w.restartWith(w.keystore(pkitest.From(w.t, other), func(*x509.Certificate) {}))
+	s.must(err)
+	return s.restartWith(s.keystore(pkitest.From(s.t, other), func(*x509.Certificate) {}))
 }
 
 // diskFault is a fault after which a broker must resume without a restart.
-func diskFault(inject, repair func(*harness.Disk) error, names ...string) func(*probedCluster) func() {
-	return func(w *probedCluster) func() {
+func diskFault(inject, repair func(*harness.Disk) error, names ...string) func(*stage) func() {
+	return func(s *stage) func() {
 		apply := func(change func(*harness.Disk) error) {
 			for _, name := range names {
-				w.must(change(w.disks[name]))
+				s.must(change(s.disks[name]))
 			}
 		}
 		apply(inject)
@@ -183,13 +182,13 @@ func diskFault(inject, repair func(*harness.Disk) error, names ...string) func(*
 }
 
 // breakDisk is a fault that needs a reboot.
-func breakDisk(inject func(*harness.Disk) error) func(*probedCluster) func() {
-	return func(w *probedCluster) func() {
-		w.must(inject(w.disks[victim]))
+func breakDisk(inject func(*harness.Disk) error) func(*stage) func() {
+	return func(s *stage) func() {
+		s.must(inject(s.disks[victim]))
 		return func() {
-			w.cluster.StopNode(victim)
-			w.must(w.disks[victim].Reboot())
-			w.cluster.StartNode(victim)
+			s.cluster.StopNode(victim)
+			s.must(s.disks[victim].Reboot())
+			s.cluster.StartNode(victim)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package torture
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
@@ -16,20 +17,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/cmd/test/records"
+	"github.com/skiffmq/skiff/fsm"
 )
 
-var outage = flag.Duration("outage", 6*time.Second, "how long the only complete copy stays away; `make power-cuts` exceeds five minutes")
+var absence = flag.Duration("absence", 6*time.Second, "how long the only complete copy stays away; `make power-cuts` exceeds five minutes")
 
-// room is a cluster with one quorum node, whose nodes can lose power. Its topics have one partition.
+// room is a run with one quorum node, whose nodes can lose power. Its own topics have one partition. The topics of the
+// load and the prober are durable, so they must lose nothing either.
 type room struct {
-	*system
-	t     *testing.T
-	acked map[string][]records.Acked // by topic
+	stage
+	// ids and acked are by topic.
+	ids   map[string]fsm.UUID
+	acked map[string][]records.Acked
 }
 
-// onEachFileSystem runs a story on ext4 and on XFS, at the same time.
+// onEachFileSystem plays a story on ext4 and on XFS, at the same time.
 func onEachFileSystem(t *testing.T, brokers int, settings []string, story func(r *room)) {
 	t.Parallel()
 	var all sync.WaitGroup
@@ -37,26 +42,26 @@ func onEachFileSystem(t *testing.T, brokers int, settings []string, story func(r
 	for _, fileSystem := range []string{harness.Ext4, harness.XFS} {
 		all.Go(func() {
 			t.Run(fileSystem, func(t *testing.T) {
-				harness.NeedNamespaces(t)
-				harness.NeedDisks(t, fileSystem)
-				dir, nodes := harness.NewDir(t), []string{"c1", "b1", "b2", "b3", "b4", "b5"}[:1+brokers]
-				disks := harness.MountDisks(t, dir, fileSystem, 300<<20, nodes...)
-				cluster := harness.Start(t, harness.Options{Dir: dir, Controllers: 1, Brokers: brokers, Namespaces: true, Set: settings})
-				s, err := newSystem(t.Context(), cluster, "t", disks)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer s.close()
-				story(&room{system: s, t: t, acked: map[string][]records.Acked{}})
+				play(t, Options{Durable: true, Set: settings, controllers: 1, brokers: brokers, fileSystem: fileSystem}, func(s *stage) {
+					r, own := &room{stage: *s, ids: map[string]fsm.UUID{}, acked: map[string][]records.Acked{}}, *s.system
+					r.system, own.topic = &own, "t"
+					story(r)
+				})
 			})
 		})
 	}
 }
 
-func (r *room) must(err error) {
+// end ends nodes with a verb.
+func (r *room) end(verb string, names ...string) {
 	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
+	r.expect(verb, names)
+	r.doAll(verb, names...)
+}
+
+func (r *room) expect(fault string, names []string) {
+	for _, name := range names {
+		r.examiner.expect(fault+" "+name, r.site(name))
 	}
 }
 
@@ -78,7 +83,14 @@ func (r *room) create(name string, replicas []int32, configs ...string) {
 	response, err := request.RequestWith(r.t.Context(), client)
 	r.must(err)
 	r.must(kerr.ErrorForCode(response.Topics[0].ErrorCode))
-	r.cluster.AwaitAgreement(patience)
+	r.ids[name] = response.Topics[0].TopicID
+	r.must(await(r.t.Context(), "all brokers have the topic", func(ctx context.Context) (err error) {
+		for _, view := range r.views {
+			_, failed := view.Topic(ctx, name)
+			err = errors.Join(err, failed)
+		}
+		return err
+	}))
 }
 
 // produce writes n records with acks=all.
@@ -113,6 +125,7 @@ func (r *room) loseRecords(brokers ...string) {
 	for _, name := range brokers {
 		before[name] = r.segmentBytes(name)
 	}
+	r.expect("power cut", brokers)
 	r.must(r.cutPower(r.t.Context(), brokers...))
 	for _, name := range brokers {
 		if after := r.segmentBytes(name); after >= before[name] {
@@ -124,7 +137,7 @@ func (r *room) loseRecords(brokers ...string) {
 func (r *room) segmentBytes(broker string) (sum int64) {
 	r.t.Helper()
 	disk := os.DirFS(r.disks[broker].Path())
-	segments, err := fs.Glob(disk, "partitions/*/*.log")
+	segments, err := fs.Glob(disk, fmt.Sprintf("partitions/%v-0/*.log", r.ids[r.topic]))
 	r.must(err)
 	for _, name := range segments {
 		info, err := fs.Stat(disk, name)
@@ -189,11 +202,16 @@ func TestFlushedTopicsSurviveAPowerCutOfAllNodes(t *testing.T) {
 			r.create(topic[0], []int32{1, 2, 3}, topic[1:]...)
 			r.produce(topic[0], 1000)
 		}
-		r.must(r.cutPower(r.t.Context(), "b1", "b2", "b3", "c1"))
+		nodes := []string{"b1", "b2", "b3", "c1"}
+		r.expect("power cut", nodes)
+		r.must(r.cutPower(r.t.Context(), nodes...))
 		r.start("c1", "b1", "b2", "b3")
 		r.checkKept("t", "by-time")
 		if len(r.violations("cached")) == 0 {
 			r.t.Error("a topic without flush settings has lost nothing, so the power cut was not real")
+		}
+		for _, name := range nodes[:3] { // doctor reports that loss until an operator has seen it
+			r.skiff("broker", "purge", "--data-dir", r.disks[name].Path(), "--given-up", "--yes")
 		}
 	})
 }
@@ -202,7 +220,7 @@ func TestALongerLogOutsideTheISRWinsAfterAPowerCut(t *testing.T) {
 	onEachFileSystem(t, 3, nil, func(r *room) {
 		r.create("t", []int32{1, 2, 3}, "min.insync.replicas=2")
 		r.produceHalfSynced(1000)
-		r.cluster.StopNode("b3")
+		r.end(localcluster.Stop, "b3")
 		r.loseRecords("b1", "b2")
 		r.start("b3")
 		r.start("b1", "b2")
@@ -214,8 +232,7 @@ func TestTheLastISRMemberDoesNotEraseCompleteLogsAfterAPowerCut(t *testing.T) {
 	onEachFileSystem(t, 3, nil, func(r *room) {
 		r.create("t", []int32{1, 2, 3}, "min.insync.replicas=1")
 		r.produceHalfSynced(1000)
-		r.cluster.StopNode("b2")
-		r.cluster.StopNode("b3")
+		r.end(localcluster.Stop, "b2", "b3")
 		r.loseRecords("b1")
 		r.start("b2", "b3")
 		r.start("b1")
@@ -229,11 +246,15 @@ func TestAPartitionWaitsForTheOnlyCompleteLog(t *testing.T) {
 		r.produce("t", 1000)
 		r.loseRecords("b2", "b3")
 		r.awaitISR(1)
-		r.cluster.Kill("b1")
+		r.end(localcluster.Kill, "b1")
 		r.start("b2", "b3")
-		rest(r.t.Context(), *outage)
-		if out, err := r.cluster.Skiff("doctor"); err == nil || !strings.Contains(out, "t-0 has no leader and waits for broker 1") {
-			r.t.Errorf("doctor does not say that the partition waits for broker 1 (%v):\n%s", err, out)
+		rest(r.t.Context(), *absence)
+		// Doctor names only one of the waiting partitions.
+		if out, err := r.cluster.Skiff("doctor"); err == nil || !strings.Contains(out, "has no leader and waits for broker 1") {
+			r.t.Errorf("doctor does not say that a partition waits for broker 1 (%v):\n%s", err, out)
+		}
+		if name, err := r.leader(r.t.Context(), 0); err == nil {
+			r.t.Errorf("%s leads t-0, want no leader", name)
 		}
 		r.start("b1")
 		r.checkKept("t")
@@ -245,8 +266,7 @@ func TestACancelDoesNotLeaveOnlyABrokerThatLostPower(t *testing.T) {
 	onEachFileSystem(t, 5, []string{"broker.session.timeout.ms=30000"}, func(r *room) {
 		r.create("t", []int32{1, 2}, "min.insync.replicas=2")
 		r.produce("t", 100)
-		r.cluster.StopNode("b2")
-		r.cluster.StopNode("b5") // the move cannot finish
+		r.end(localcluster.Stop, "b2", "b5") // the move cannot finish
 		_, err := r.cluster.SkiffWithInput(`[{"topic": "t", "partition": 0, "to": [3, 4, 5]}]`, "reassign", "apply", "-")
 		r.must(err)
 		r.awaitISR(1, 3, 4)

@@ -3,14 +3,25 @@ package torture
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// probeTimeout limits one round of the prober.
-const probeTimeout = 3 * time.Second
+const (
+	// probeTimeout limits one round of the prober.
+	probeTimeout = 3 * time.Second
+	// confirmTimeout limits a round that confirms a failure. A machine that is only busy can exceed probeTimeout.
+	confirmTimeout = 10 * time.Second
+)
+
+// probed lists the topics of the prober.
+var probed = []topic{tortured, fragile}
 
 // probe is what the prober has seen so far.
 type probe struct {
@@ -21,30 +32,56 @@ type probe struct {
 	since time.Time
 }
 
-// prober writes a record to every partition and reads it back, round after round. Each round has new connections, like
-// an application that has just started.
-type prober struct {
-	options    []kgo.Opt
-	topics     []string
-	partitions int32
+func (p probe) failedFor() time.Duration {
+	if p.err == nil {
+		return 0
+	}
+	return p.ended.Sub(p.since)
+}
 
+func longerFailure(a, b probe) probe {
+	if b.failedFor() > a.failedFor() {
+		return b
+	}
+	return a
+}
+
+// prober writes a record to every partition and reads it back, round after round.
+type prober struct {
+	// round gets a number that no other producer of the run has.
+	round func(ctx context.Context, producer uint32) error
+
+	// turn is held during a round, and guards rounds.
+	turn   sync.Mutex
+	rounds uint32
 	// mu guards last.
 	mu   sync.Mutex
 	last probe
 }
 
+// run completes its last round, so that no write arrives during the final check of the records.
 func (p *prober) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		began := time.Now()
-		err := p.round(ctx)
-		p.mu.Lock()
-		if p.last.since.IsZero() || (err == nil) != (p.last.err == nil) {
-			p.last.since = began
-		}
-		p.last.err, p.last.ended = err, time.Now()
-		p.mu.Unlock()
-		rest(ctx, lull)
+	for ; ctx.Err() == nil; rest(ctx, 2*lull) {
+		p.probe(context.WithoutCancel(ctx), probeTimeout)
 	}
+}
+
+// probe runs one round, and returns the state after it.
+func (p *prober) probe(ctx context.Context, timeout time.Duration) probe {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	p.rounds++
+	began := time.Now()
+	err := p.round(ctx, producers+p.rounds)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.last.since.IsZero() || (err == nil) != (p.last.err == nil) {
+		p.last.since = began
+	}
+	p.last.err, p.last.ended = err, time.Now()
+	return p.last
 }
 
 func (p *prober) state() probe {
@@ -53,19 +90,21 @@ func (p *prober) state() probe {
 	return p.last
 }
 
+// probeClient holds the options of the prober's client. Each round has new connections, like an application that has
+// just started.
+type probeClient []kgo.Opt
+
 // round returns the first failure.
-func (p *prober) round(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
+func (c probeClient) round(ctx context.Context, producer uint32) error {
 	client, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite(), kgo.RecordRetries(1), kgo.ProducerLinger(0),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordRetries(1), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(pollInterval), kgo.FetchMaxWait(pollInterval), kgo.DisableFetchSessions(), kgo.DisableClientMetrics(),
-	}, p.options...)...)
+	}, c...)...)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	written, err := p.write(ctx, client)
+	written, err := writeProbes(ctx, client, producer)
 	if err != nil {
 		return err
 	}
@@ -79,21 +118,22 @@ func (p *prober) round(ctx context.Context) error {
 	for len(unread) > 0 {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("read from %v: %w", unread, err)
+			return fmt.Errorf("read from %s: %w", slices.Min(slices.Collect(maps.Keys(unread))), err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) { delete(unread, fmt.Sprintf("%s-%d", r.Topic, r.Partition)) })
 	}
 	return nil
 }
 
-// write sends a record to every partition with acks=all, and returns their offsets.
-func (p *prober) write(ctx context.Context, client *kgo.Client) (map[string]map[int32]kgo.Offset, error) {
-	results := make(chan kgo.ProduceResult, len(p.topics)*int(p.partitions))
+// writeProbes sends a record to every partition with acks=all, and returns their offsets.
+func writeProbes(ctx context.Context, client *kgo.Client, producer uint32) (map[string]map[int32]kgo.Offset, error) {
+	results := make(chan kgo.ProduceResult, tortured.partitions+fragile.partitions)
 	written := map[string]map[int32]kgo.Offset{}
-	for _, topic := range p.topics {
-		written[topic] = map[int32]kgo.Offset{}
-		for partition := range p.partitions {
-			client.Produce(ctx, &kgo.Record{Topic: topic, Partition: partition, Value: make([]byte, valueBytes)}, func(r *kgo.Record, err error) {
+	for _, topic := range probed {
+		written[topic.name] = map[int32]kgo.Offset{}
+		for partition := range topic.partitions {
+			value := records.EncodeValue(records.ID{Producer: producer, Sequence: uint64(partition)}, valueBytes)
+			client.Produce(ctx, &kgo.Record{Topic: topic.name, Partition: partition, Value: value}, func(r *kgo.Record, err error) {
 				results <- kgo.ProduceResult{Record: r, Err: err}
 			})
 		}

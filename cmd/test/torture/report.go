@@ -37,6 +37,11 @@ type Report struct {
 	CAChanges int `json:"ca_changes,omitempty"`
 	// SlowestSeconds is the longest recovery, from the end of a step's faults until every partition accepted records.
 	SlowestSeconds float64 `json:"slowest_seconds"`
+	// ProberFailures counts the incidents in which the prober failed, and ProberSeconds is its longest failure.
+	ProberFailures int     `json:"prober_failures"`
+	ProberSeconds  float64 `json:"prober_seconds"`
+	// DiagnosesDue counts the runs of doctor after the prober had failed for 15 s. The timeline has the answers.
+	DiagnosesDue int `json:"diagnoses_due"`
 	// Sent, Acknowledged and Read count records. Consumed has the count of each consumer.
 	Sent         uint64 `json:"sent"`
 	Acknowledged int    `json:"acknowledged"`
@@ -101,6 +106,18 @@ func (r *Report) found(violations ...records.Violation) {
 		r.Violations[v.Kind]++
 		if len(r.shown[v.Kind]) < shownMax {
 			r.shown[v.Kind] = append(r.shown[v.Kind], v)
+		}
+	}
+}
+
+// examined adds the incidents in which the prober failed.
+func (r *Report) examined(failures []*incident) {
+	r.ProberFailures = len(failures)
+	for _, i := range failures {
+		r.ProberSeconds = max(r.ProberSeconds, tenths(i.worst.failedFor()).Seconds())
+		r.DiagnosesDue += i.due
+		if i.wrong != nil {
+			r.found(records.Violation{Kind: Misdiagnosed, Detail: i.wrong.Error()})
 		}
 	}
 }

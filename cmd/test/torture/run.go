@@ -1,7 +1,9 @@
 package torture
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -25,8 +27,8 @@ const (
 	partitions      = 6
 	replicas        = 3
 	perSecond       = 3000
-	diskLeast       = 256 << 20
-	recordBytesMost = 256 // upper bound on the disk space of one record
+	diskLeast       = 320 << 20 // XFS needs 300 MiB
+	recordBytesMost = 256       // upper bound on the disk space of one record
 	historyPatience = 30 * time.Second
 )
 
@@ -52,15 +54,21 @@ type Options struct {
 	// Binary and Set are for the cluster, see harness.Options.
 	Binary string
 	Set    []string
+
+	// script, if not nil, injects the faults instead of a schedule. Its nodes have namespaces and disks of their own.
+	script func(*stage)
+	// slowdown, if not 0, divides the rates of records and topic changes, so that several runs fit on a small machine.
+	slowdown int
+	// These replace the defaults if they are set: three nodes of each role, and ext4.
+	controllers, brokers int
+	fileSystem           string
 }
 
 // run holds the cluster, clients and checkers of one run.
 type run struct {
-	t       testing.TB
+	stage
 	options Options
 	report  *Report
-	system  *system
-	work    *workload
 	churn   *churn
 	watch   *observer
 	nemesis *nemesis
@@ -70,7 +78,7 @@ type run struct {
 // be set up.
 func Run(t testing.TB, o Options) *Report {
 	t.Helper()
-	r := &run{t: t, options: o, report: newReport(o)}
+	r := &run{stage: stage{t: t}, options: o, report: newReport(o)}
 	r.prepare()
 	t.Cleanup(r.close)
 	r.torture()
@@ -81,40 +89,65 @@ func Run(t testing.TB, o Options) *Report {
 // prepare starts the cluster and creates the clients.
 func (r *run) prepare() {
 	r.t.Helper()
-	must := func(err error) {
-		r.t.Helper()
-		if err != nil {
-			r.t.Fatal(err)
-		}
+	o := r.options
+	r.startCluster()
+	seeds, admin, log := r.cluster.BootstrapServers(), r.cluster.KafkaOptions(), r.report.note(r.t.Logf)
+	for _, topic := range probed {
+		r.must(topic.create(r.t.Context(), seeds, o.Durable, admin...))
 	}
-	dir := harness.NewDir(r.t)
-	kinds := r.possible()
-	var disks map[string]*harness.Disk
-	if slices.ContainsFunc(kinds, func(k Kind) bool { return slices.Contains(diskKinds, k) }) {
-		size := diskLeast + int64((r.options.For+r.options.PreviousLevelFor).Seconds())*perSecond*recordBytesMost
-		disks = harness.MountDisks(r.t, dir, harness.Ext4, size, everyNode...)
-	}
-	r.report.Kinds = kinds
-	wired := slices.ContainsFunc(kinds, func(k Kind) bool { return slices.Contains(networkKinds, k) })
-	set := r.options.Set
-	if r.options.Secure {
-		set = slices.Concat(secureSettings, set)
-	}
-	var level int32
-	if r.options.PreviousLevelFor > 0 {
-		level = previousLevel
-	}
-	cluster := harness.Start(r.t, harness.Options{Dir: dir, Binary: r.options.Binary, Set: set, Namespaces: wired, Secure: r.options.Secure, Level: level})
-	must(createTopic(r.t.Context(), cluster.BootstrapServers(), r.options.Durable, cluster.KafkaOptions()...))
 	var err error
-	r.system, err = newSystem(r.t.Context(), cluster, topicName, disks)
-	must(err)
-	r.work, err = newWorkload(cluster.BootstrapServers(), topicName, partitions, perSecond, r.workloadLogin(cluster)...)
-	must(err)
-	r.churn, err = newChurn(cluster.Controllers(), cluster.AdminTLS())
-	must(err)
+	r.work, err = newWorkload(seeds, topicName, partitions, perSecond/max(o.slowdown, 1), r.workloadLogin(r.cluster)...)
+	r.must(err)
+	r.churn, err = newChurn(r.cluster.Controllers(), r.cluster.AdminTLS())
+	r.must(err)
 	r.watch = newObserver(r.system)
-	r.nemesis = newNemesis(r.system, r.work, r.report.note(r.t.Logf))
+	client := probeClient(append(admin, kgo.SeedBrokers(seeds...)))
+	r.examiner = newExaminer(&prober{round: client.round}, r.doctor(harness.Binary(r.t), o.Secure), log)
+	r.nemesis = newNemesis(r.system, r.work, r.examiner, log)
+}
+
+// startCluster gives the nodes disks and namespaces if a fault needs them.
+func (r *run) startCluster() {
+	r.t.Helper()
+	o, fileSystem := r.options, cmp.Or(r.options.fileSystem, harness.Ext4)
+	if o.script == nil {
+		r.report.Kinds = r.possible()
+	} else {
+		harness.NeedNamespaces(r.t)
+		harness.NeedDisks(r.t, fileSystem)
+	}
+	needs := func(kinds []Kind) bool {
+		return o.script != nil || slices.ContainsFunc(r.report.Kinds, func(k Kind) bool { return slices.Contains(kinds, k) })
+	}
+	cluster := harness.Options{
+		Dir: harness.NewDir(r.t), Controllers: cmp.Or(o.controllers, pickMax), Brokers: cmp.Or(o.brokers, pickMax),
+		Binary: o.Binary, Set: o.Set, Namespaces: needs(networkKinds), Secure: o.Secure,
+	}
+	if o.Secure {
+		cluster.Set = slices.Concat(secureSettings, o.Set)
+	}
+	if o.PreviousLevelFor > 0 {
+		cluster.Level = previousLevel
+	}
+	var disks map[string]*harness.Disk
+	if needs(diskKinds) {
+		size := diskLeast + int64((o.For+o.PreviousLevelFor).Seconds())*perSecond*recordBytesMost
+		disks = harness.MountDisks(r.t, cluster.Dir, fileSystem, size, nodeNames(cluster.Controllers, cluster.Brokers)...)
+	}
+	var err error
+	r.system, err = newSystem(r.t.Context(), harness.Start(r.t, cluster), topicName, disks)
+	r.must(err)
+}
+
+// nodeNames returns the names that `skiff up` gives to its nodes.
+func nodeNames(controllers, brokers int) (names []string) {
+	for i := range controllers {
+		names = append(names, fmt.Sprint("c", i+1))
+	}
+	for i := range brokers {
+		names = append(names, fmt.Sprint("b", i+1))
+	}
+	return names
 }
 
 // possible returns the fault kinds that this machine supports. It logs skipped kinds. In CI a missing tool is an error,
@@ -180,21 +213,13 @@ func (r *run) torture() {
 	asking, endAsking := context.WithCancel(working)
 	defer endAsking()
 	r.work.start(sending, working)
-	r.churn.start(asking, r.options.Seed)
+	r.churn.start(asking, r.options.Seed, lull*time.Duration(max(r.options.slowdown, 1)))
 	r.watch.start(asking)
+	r.examiner.start(asking)
 	rotated := make(chan error, 1)
 	go func() { rotated <- r.rotateCertificates(ctx, asking.Done()) }()
 
-	err := r.work.awaitProgress(ctx)
-	schedule := NewSchedule(r.options.Seed, partitions, r.report.Kinds...)
-	if err == nil && r.options.PreviousLevelFor > 0 {
-		err = r.injectFaultsAtBothLevels(ctx, schedule)
-	} else if err == nil {
-		err = r.injectFaults(ctx, schedule, r.options.For)
-	}
-	if err == nil {
-		err = r.work.awaitAcked(ctx, r.options.AckedLeast)
-	}
+	err := r.inject(ctx)
 	endSending()
 	endAsking()
 	if err != nil {
@@ -205,11 +230,33 @@ func (r *run) torture() {
 	stop := time.AfterFunc(patience, endWork)
 	defer stop.Stop()
 	r.churn.finish()
+	r.report.examined(r.examiner.failures())
 	if told := r.work.drained(); told != nil && err == nil {
 		r.report.found(records.Violation{Kind: records.Told, Detail: fmt.Sprintf("a producer: %v", told)})
 	}
 	r.stalled(<-rotated)
 	r.check(ctx)
+}
+
+// inject injects all faults of the run. The cluster is healthy before and after them.
+func (r *run) inject(ctx context.Context) error {
+	if err := errors.Join(r.work.awaitProgress(ctx), r.examiner.awaitHealthy(ctx)); err != nil {
+		return err
+	}
+	var err error
+	switch schedule := NewSchedule(r.options.Seed, partitions, r.report.Kinds...); {
+	case r.options.script != nil:
+		r.options.script(&r.stage)
+		err = errors.Join(r.examiner.awaitHealthy(ctx), r.work.awaitProgress(ctx))
+	case r.options.PreviousLevelFor > 0:
+		err = r.injectFaultsAtBothLevels(ctx, schedule)
+	default:
+		err = r.injectFaults(ctx, schedule, r.options.For)
+	}
+	if err != nil {
+		return err
+	}
+	return r.work.awaitAcked(ctx, r.options.AckedLeast)
 }
 
 // injectFaults continues the schedule for the time d.
@@ -222,18 +269,18 @@ func (r *run) injectFaults(ctx context.Context, schedule *Schedule, d time.Durat
 // check reads all records back and checks them. It reads as much as it can, so that a stalled run still shows data
 // loss.
 func (r *run) check(ctx context.Context) {
-	r.stalled(r.system.awaitFullISR(ctx))
+	r.stalled(r.awaitFullISR(ctx))
 	acked := r.work.acked()
 	reading, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	read, err := records.ReadAll(reading, r.system.cluster.BootstrapServers(), topicName, r.system.cluster.KafkaOptions()...)
+	read, err := records.ReadAll(reading, r.cluster.BootstrapServers(), topicName, r.cluster.KafkaOptions()...)
 	r.stalled(err)
 	if err == nil {
 		r.report.found(records.Check(acked, read)...)
 		r.checkTails(ctx, read)
 	}
 	r.stalled(await(ctx, "all nodes agree on the metadata", func(context.Context) error {
-		agreed, err := r.system.cluster.Agreement()
+		agreed, err := r.cluster.Agreement()
 		r.report.Version, r.report.Digest = agreed.Version, agreed.Digest
 		r.report.MetadataOffset, r.report.ControllerEpoch = agreed.MetadataOffset, agreed.ControllerEpoch
 		return err
@@ -267,8 +314,20 @@ func (r *run) checkTails(ctx context.Context, read []records.Read) {
 	}
 }
 
-// createTopic creates the topic of the run.
-func createTopic(ctx context.Context, seeds []string, durable bool, options ...kgo.Opt) error {
+// topic describes a topic with three replicas.
+type topic struct {
+	name       string
+	partitions int32
+	minISR     int
+}
+
+// tortured is the topic of the workload. In fragile, a fault of any replica stops the writes, so the prober notices it.
+var (
+	tortured = topic{topicName, partitions, 2}
+	fragile  = topic{"fragile", replicas, replicas}
+)
+
+func (t topic) create(ctx context.Context, seeds []string, durable bool, options ...kgo.Opt) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(seeds...))...)
@@ -276,10 +335,10 @@ func createTopic(ctx context.Context, seeds []string, durable bool, options ...k
 		return err
 	}
 	defer cl.Close()
-	configs := map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}
+	configs := map[string]*string{"min.insync.replicas": kadm.StringPtr(fmt.Sprint(t.minISR))}
 	if durable {
 		configs["flush.messages"] = kadm.StringPtr("1")
 	}
-	_, err = kadm.NewClient(cl).CreateTopic(ctx, partitions, replicas, configs, topicName)
+	_, err = kadm.NewClient(cl).CreateTopic(ctx, t.partitions, replicas, configs, t.name)
 	return err
 }

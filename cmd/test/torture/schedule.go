@@ -115,7 +115,10 @@ func (f Fault) String() string {
 type Step struct {
 	Number int
 	Faults []Fault
-	// AwaitFullISRs makes the next step wait for full ISRs. Otherwise it waits only for progress on every partition.
+	// Long is set if the step has one fault of a broker that lasts until a diagnosis of doctor is due.
+	Long bool
+	// AwaitFullISRs makes the next step wait for full ISRs, and for doctor to exit with 0. Otherwise it waits only for
+	// progress on every partition.
 	AwaitFullISRs bool
 	// Rest is the idle time after recovery.
 	Rest time.Duration
@@ -143,6 +146,8 @@ const (
 	pauseMost     = 8 * time.Second
 	cutMost       = 8 * time.Second
 	othersMax     = 5 // peers of one node
+	longFor       = 2 * diagnosisDelayMax
+	longOneIn     = 3
 	strandFor     = time.Second
 	restMost      = time.Second
 	overlapOneIn  = 3
@@ -202,6 +207,10 @@ func (s *Schedule) Next() Step {
 		}
 	}
 	step.AwaitFullISRs = s.rng.IntN(fullISRsOneIn) == 0
+	// The first round of the deck is short, so that a run of a minute still sees many kinds.
+	if s.steps > len(s.cards) && len(step.Faults) == 1 && first.role == localcluster.Broker && first.kind != Strand && s.rng.IntN(longOneIn) == 0 {
+		step.Long, step.AwaitFullISRs, step.Faults[0].For = true, true, longFor
+	}
 	step.Rest = s.upTo(0, restMost)
 	return step
 }

@@ -65,6 +65,21 @@ func TestEveryKindIsDealtSoonAndOnlyThoseAskedFor(t *testing.T) {
 	}
 }
 
+func TestALongRunHoldsFaultsUntilADiagnosisIsDue(t *testing.T) {
+	held := map[Kind]bool{}
+	for i, step := range deal(5, 1000, everyKind...) {
+		if f := step.Faults[0]; step.Long && f.For > diagnosisDelayMax {
+			held[f.Kind] = true
+		}
+		if step.Long && i < len(allCards) {
+			t.Errorf("%v: want no long step in the first round", step)
+		}
+	}
+	if held[Strand] || len(held) != len(everyKind)-1 {
+		t.Errorf("the long steps have %v, want all kinds but %s", held, Strand)
+	}
+}
+
 func TestEveryNthCallKillsForAStart(t *testing.T) {
 	type counted struct{ role, calls string }
 	seen := map[counted][]int{}

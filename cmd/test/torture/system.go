@@ -25,9 +25,6 @@ const (
 	lull = 500 * time.Millisecond
 )
 
-// everyNode names the nodes of a cluster of the default size.
-var everyNode = []string{"c1", "c2", "c3", "b1", "b2", "b3"}
-
 // system is the cluster under test. It is safe for concurrent use.
 type system struct {
 	cluster *harness.Cluster
@@ -97,6 +94,16 @@ func (s *system) node(ctx context.Context, name string) (localcluster.Node, erro
 		return localcluster.Node{}, fmt.Errorf("no node is called %s", name)
 	}
 	return nodes[i], nil
+}
+
+// site returns the ids of one node, or of the two ends of a link.
+func (s *system) site(names ...string) (ids site) {
+	for _, n := range s.nodes {
+		if slices.Contains(names, n.Name) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
 }
 
 // pick returns the target node of a fault.

@@ -53,11 +53,10 @@ func asked() []torture.Kind {
 
 // TestNothingAcknowledgedIsLostUnderTorture is what `make verify` and `make torture` run.
 func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
-	if *seed == 0 {
-		*seed = rand.Uint64N(1_000_000) + 1
-	}
-	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f SECURE=%t DURABLE=%t", *seed, duration(), *seed, duration().Seconds(), *secure, *durable)
-	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable})
+	t.Parallel()
+	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
+	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f SECURE=%t DURABLE=%t", seed, duration(), seed, duration().Seconds(), *secure, *durable)
+	report := torture.Run(t, torture.Options{Seed: seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable})
 	t.Logf("summary: %s", report.Summary())
 	if *out != "" {
 		if err := report.WriteMarkdown(*out); err != nil {
@@ -65,7 +64,7 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 		}
 	}
 	if !report.OK() {
-		t.Errorf("seed %d:\n%s", *seed, report.Shown())
+		t.Errorf("seed %d:\n%s", seed, report.Shown())
 	}
 }
 
@@ -91,6 +90,7 @@ func TestAPlantedEarlyAcknowledgementIsFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds skiff again and runs a cluster")
 	}
+	t.Parallel()
 	report := torture.Run(t, torture.Options{
 		Seed: 1, For: time.Minute, StepsMax: 3, Kinds: []torture.Kind{torture.Strand},
 		Binary: harness.BinaryWithTag(t, "plantedfault"), Set: []string{"broker.session.timeout.ms=30000"},
