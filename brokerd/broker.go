@@ -127,10 +127,7 @@ func Open(cfg Config) (_ *Broker, err error) {
 	if err := b.rememberDirectories(); err != nil {
 		return nil, err
 	}
-	if b.intactSince, err = b.directories.checkBootMarks(cfg.BootID); err != nil {
-		return nil, err
-	}
-	if b.previousEpoch, err = b.directories.consumeCleanStops(); err != nil {
+	if err := b.checkLastStop(); err != nil {
 		return nil, err
 	}
 	b.directories.logOffline(b.logger)

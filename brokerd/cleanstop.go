@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
@@ -52,6 +54,37 @@ func writeCleanStop(dir string, epoch int64) error {
 		return fmt.Errorf("write the clean stop marker: %w", err)
 	}
 	return nil
+}
+
+// checkLastStop sets previousEpoch and intactSince, with which the broker claims that its logs are complete.
+//
+// Both markers say only how the last process ended. If a log has lost files since then, the broker claims nothing, as
+// after a power failure. The controller then compares the logs, and does not elect this one over a complete copy.
+func (b *Broker) checkLastStop() (err error) {
+	if b.intactSince, err = b.directories.checkBootMarks(b.cfg.BootID); err != nil {
+		return err
+	}
+	if b.previousEpoch, err = b.directories.consumeCleanStops(); err != nil || b.previousEpoch < 0 && b.intactSince == unknownEpoch {
+		return err
+	}
+	for _, d := range b.directories.online() {
+		if paths := replica.ShortenedLogs(b.cfg.LogFS, d.path, b.wasAssigned); len(paths) > 0 {
+			b.logger.Warn("logs have lost committed records since the last stop; starting as after a power failure", "logs", len(paths), "first", paths[0])
+			b.previousEpoch = -1
+			b.intactSince, err = b.directories.checkBootMarks("") // removes the marks
+			return err
+		}
+	}
+	return nil
+}
+
+// wasAssigned reports whether the stored metadata gives this broker a replica of the partition, or is missing.
+func (b *Broker) wasAssigned(id fsm.PartitionID) bool {
+	if b.past == nil || b.past.ClusterID() == "" {
+		return true
+	}
+	p, ok := b.past.Partition(id)
+	return ok && slices.Contains(p.Replicas, b.cfg.NodeID)
 }
 
 // consumeCleanStops reads and removes the clean-stop markers, and returns their broker epoch. It returns -1 if the

@@ -2,6 +2,8 @@ package brokerdtest_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +109,36 @@ func TestTheLastISRMemberDoesNotEraseLongerLogs(t *testing.T) {
 		o.reboot(last)
 		o.checkNothingIsLost()
 	})
+}
+
+func TestABrokerWhoseLogLostFilesDoesNotEraseCompleteLogs(t *testing.T) {
+	for name, damage := range map[string]func(segment string) error{
+		"directory removed": func(segment string) error { return os.RemoveAll(filepath.Dir(segment)) },
+		"segment removed":   os.Remove,
+		"segment truncated": func(segment string) error { return os.Truncate(segment, 100) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := newOutage(t, "2")
+				last, second, third := replicasOf(o.Cluster)
+				for _, b := range []*brokerdtest.Broker{third, second, last} {
+					o.stopCleanly(b)
+				}
+				segments, _ := filepath.Glob(filepath.Join(last.Dir, "partitions", "*", "*.log"))
+				if len(segments) != 1 || damage(segments[0]) != nil {
+					t.Fatalf("cannot damage one segment of %q", segments)
+				}
+				o.Start(last)
+				time.Sleep(15 * time.Second)
+				o.Crash(last) // the next start must not find the log complete either
+				o.Start(last)
+				time.Sleep(15 * time.Second)
+				o.Start(second)
+				o.Start(third)
+				o.checkNothingIsLost()
+			})
+		})
+	}
 }
 
 func TestAPartitionWaitsForTheReplicaThatKeptItsPower(t *testing.T) {

@@ -18,6 +18,8 @@ type Summary struct {
 	GreatestEpoch int32
 	// Clean is true if the log was closed cleanly.
 	Clean bool
+	// Shortened is true if a segment that partition.meta relies on is missing or too short. A crash cannot cause that.
+	Shortened bool
 	// SizeBytes is the size of all segments.
 	SizeBytes int64
 }
@@ -42,7 +44,8 @@ func inspect(fsys FS, dir string) (Summary, error) {
 	if err != nil {
 		return s, err
 	}
-	for _, base := range offsetsOf(names, logSuffix) {
+	bases := offsetsOf(names, logSuffix)
+	for _, base := range bases {
 		if activeSize, err = fileSize(fsys, segmentFile(dir, base, logSuffix)); err != nil {
 			return s, err
 		}
@@ -64,6 +67,8 @@ func inspect(fsys FS, dir string) (Summary, error) {
 	if s.Clean = m.clean && m.activeBase == active && m.activeSize == activeSize; s.Clean {
 		s.EndOffset = m.end
 	}
+	lostEnd := m.clean && (active < m.activeBase || active == m.activeBase && activeSize < m.activeSize)
+	s.Shortened = m.recoveryPoint > m.start && (len(bases) == 0 || bases[0] > m.start || lostEnd)
 	s.LastEpoch = epochs.lastRecord(s.StartOffset, s.EndOffset)
 	if latest, ok := epochs.latest(); ok {
 		s.GreatestEpoch = latest.epoch

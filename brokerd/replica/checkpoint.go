@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
@@ -77,6 +78,25 @@ func encodeHighWatermarks(highs map[string]int64) []byte {
 	}
 	fmt.Fprintf(&b, "crc32c %08x\n", crc32.Checksum(b.Bytes(), castagnoli))
 	return b.Bytes()
+}
+
+// ShortenedLogs returns the logs in dir that lack records below their checkpointed high watermarks, for example because
+// an operator or fsck has removed files. Call it before Open. It reads no records, so it finds only missing and
+// truncated files. It skips the replicas for which assigned returns false: they were removed after the checkpoint.
+func ShortenedLogs(fsys partlog.FS, dir string, assigned func(fsm.PartitionID) bool) (paths []string) {
+	highs, _ := readHighWatermarks(dir) // Open logs the error
+	for id, high := range highs {
+		if high == 0 || !assigned(id) {
+			continue
+		}
+		path := filepath.Join(dir, stray.PartitionsDir, stray.PartitionName(id))
+		s, err := partlog.Inspect(fsys, path) // a log with another error cannot be opened, and so cannot lead
+		if errors.Is(err, fs.ErrNotExist) || err == nil && (s.Shortened || s.SizeBytes == 0 && s.EndOffset < high) {
+			paths = append(paths, path)
+		}
+	}
+	slices.Sort(paths)
+	return paths
 }
 
 // readHighWatermarks reads the checkpoint. It returns an empty map if the file does not exist.
