@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -174,15 +175,19 @@ func (m *Manager) Lag(id fsm.PartitionID) int64 {
 	return p.leaderHigh.Load() - p.log.EndOffset()
 }
 
-// FailedReplicas returns the error of each replica that could not be opened, or that has failed in an online directory.
-// It never waits for a disk.
+// FailedReplicas returns the error of each replica that could not be opened, has failed in an online directory, or has
+// records that cannot be read. It never waits for a disk.
 func (m *Manager) FailedReplicas() map[fsm.PartitionID]error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	failed := maps.Clone(m.unopened)
 	for id, p := range m.partitions {
-		if err := p.failure.Load(); err != nil && !m.closed && !p.offline() {
+		switch err, d := p.failure.Load(), p.damage.Load(); {
+		case m.closed || p.offline():
+		case err != nil:
 			failed[id] = *err
+		case d != nil && d.offset >= p.log.StartOffset():
+			failed[id] = fmt.Errorf("%s is damaged at or after offset %d: %w", p.dir.strays.PartitionDir(id), d.offset, d.err)
 		}
 	}
 	return failed

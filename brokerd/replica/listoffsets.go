@@ -72,7 +72,7 @@ func (p *Partition) offsetResult(offset int64) ListOffsetResult {
 func (p *Partition) lookupResult(high int64) func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 	return func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 		if err != nil {
-			return ListOffsetResult{}, p.readFailed(fmt.Errorf("look up timestamp in %s: %w: %w", p.name(), ErrStorage, err))
+			return ListOffsetResult{}, p.readFailed(p.log.StartOffset(), fmt.Errorf("look up timestamp in %s: %w: %w", p.name(), ErrStorage, err))
 		}
 		if !found || offset >= high {
 			return ListOffsetResult{Offset: -1, Timestamp: -1, LeaderEpoch: noEpoch}, nil

@@ -54,6 +54,8 @@ type Partition struct {
 	// reads them, and must not wait for mu.
 	leaderHigh atomic.Int64
 	failure    atomic.Pointer[error]
+	// damage is the latest read that found a corrupt batch. It no longer counts when the log start offset has passed it.
+	damage atomic.Pointer[damage]
 
 	mu sync.Mutex
 	// mu guards the following. At most one of leader and follower is set. Both are nil during a role change, after a

@@ -44,7 +44,7 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 	if err == nil && info.Records != nil {
 		res.Records = info.Records
 	}
-	if err := p.endRead(err, res.LeaderEpoch); err != nil {
+	if err := p.endRead(err, f.Offset, res.LeaderEpoch); err != nil {
 		res.Err, res.Records = err, []byte{}
 	}
 	return res, proposal
@@ -144,7 +144,7 @@ func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrPr
 
 // endRead checks that the leader epoch did not change during the read. Otherwise the log may have been truncated and
 // rewritten, and the records must be discarded.
-func (p *Partition) endRead(err error, leaderEpoch int32) error {
+func (p *Partition) endRead(err error, offset int64, leaderEpoch int32) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -153,15 +153,27 @@ func (p *Partition) endRead(err error, leaderEpoch int32) error {
 	case errors.Is(err, partlog.ErrOffsetOutOfRange):
 		return fmt.Errorf("%s: %w: %w", p.name(), ErrOffsetOutOfRange, err)
 	case err != nil:
-		return p.readFailed(fmt.Errorf("read %s: %w: %w", p.name(), ErrStorage, err))
+		return p.readFailed(offset, fmt.Errorf("read %s: %w: %w", p.name(), ErrStorage, err))
 	}
 	return nil
 }
 
+// damage is a read that found an invalid batch at or after offset.
+type damage struct {
+	offset int64
+	err    error
+}
+
 // readFailed takes the directory offline, unless the cause is a closed log, a corrupt batch or a lack of file
 // descriptors. It returns err.
-func (p *Partition) readFailed(err error) error {
-	if !errors.Is(err, partlog.ErrClosed) && !errors.Is(err, partlog.ErrCorruptBatch) && !outOfFiles(err) {
+//
+// A replica with a corrupt batch keeps serving its other records, because it may be the only copy. FailedReplicas
+// reports it.
+func (p *Partition) readFailed(offset int64, err error) error {
+	switch {
+	case errors.Is(err, partlog.ErrCorruptBatch):
+		p.damage.Store(&damage{offset, err})
+	case !errors.Is(err, partlog.ErrClosed) && !outOfFiles(err):
 		p.dir.fail(err)
 	}
 	return err

@@ -45,7 +45,8 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *problem {
 	}
 	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
 		name := fmt.Sprintf("%s-%d", failed[0].GetTopic(), failed[0].GetPartitionId())
-		return newProblem(problemDisk, "correct that; its log names any further replicas, and `skiff explain "+name+"` shows the other copies",
+		return newProblem(problemDisk, fmt.Sprintf("correct that; its log names any further replicas. If the log is damaged and `skiff explain %s` shows other in-sync replicas, "+
+			"stop %s, move the replica's directory out of log.dirs, and start it: it then copies the log again", name, b.name()),
 			"%s cannot use its replica of %s: %s", b.name(), name, failed[0].GetError())
 	}
 	return nil

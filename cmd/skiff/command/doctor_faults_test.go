@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -81,6 +82,37 @@ func TestDoctorNamesACutLinkBeforeTheISRShrinks(t *testing.T) {
 		checkExplain(t, c, cause, "broker", "2")
 		c.Quorum.Net.Heal("b3", "b2")
 		checkDoctor(t, c, "", "")
+	})
+}
+
+func TestDoctorNamesALogThatCannotBeReadAndItsAdviceRepairsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := replicatedCluster(t, 1, nil)
+		b, n := c.Broker(2), ledBy(t, c, 2)
+		produce(t, c, "orders", n, []byte("kept"))
+		checkDoctor(t, c, "", "")
+		read := func() int {
+			cl := c.Client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {n: kgo.NewOffset().At(0)}}))
+			defer cl.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			return cl.PollFetches(ctx).NumRecords()
+		}
+		segments, _ := filepath.Glob(filepath.Join(b.Dir, "partitions", fmt.Sprint("*-", n), "*.log"))
+		if len(segments) != 1 || os.WriteFile(segments[0], make([]byte, 1000), 0o600) != nil || read() != 0 {
+			t.Fatalf("cannot damage one segment of %q", segments)
+		}
+		dir := filepath.Dir(segments[0])
+		checkDoctor(t, c, problemDisk, dir+" is damaged at or after offset 0", "stop broker 2, move the replica's directory")
+
+		if err := errors.Join(c.Terminate(b), os.RemoveAll(dir)); err != nil {
+			t.Fatal(err)
+		}
+		c.Start(b)
+		checkDoctor(t, c, "", "")
+		if read() != 1 {
+			t.Error("the record cannot be read after the repair")
+		}
 	})
 }
 
