@@ -102,7 +102,7 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 		m.logRoleError(p, "cannot become leader", err)
 		return
 	}
-	m.noteLoss(p)
+	m.noteLoss(p, passedOver(c, img))
 	if c.NewLeaderEpoch {
 		m.logger.Info("became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
 	}

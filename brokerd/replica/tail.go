@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/fsm"
 )
 
 const (
@@ -132,19 +134,40 @@ type loss struct {
 	store tailStore
 }
 
-// noteLoss reports a new leader whose log ends below its checkpointed high watermark, for example after a power failure
-// of all replicas. No follower may have a tail to cut off then, so the loss would leave no trace.
-func (m *Manager) noteLoss(p *Partition) {
+// passedOver reports whether c is an unclean election that did not compare the logs of all last in-sync replicas. That
+// is an election by an operator, by unclean.leader.election.enable or by unclean.recovery.timeout.ms. The elections after
+// a restore have their own report.
+func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
+	old := c.Old
+	if old == nil || old.AwaitingInventory || !c.NewLeaderEpoch || (registration{Partition: *c.New}).uncleanEpoch() != c.New.LeaderEpoch {
+		return false
+	}
+	isDown := func(id int32) bool {
+		b, ok := img.Broker(id)
+		return !ok || b.Fenced
+	}
+	return len(old.ISR)+len(old.ELR) > 0 || len(old.LastKnownELR) == 0 || slices.ContainsFunc(old.LastKnownELR, isDown)
+}
+
+// noteLoss reports a new leader that lacks committed records or may do so. No follower may ever have a tail to cut off,
+// so the loss would leave no trace.
+//
+// The range is known if the log ends below its checkpointed high watermark, for example after a power failure of all
+// replicas. If the election has only passed over a replica, the range has no end.
+func (m *Manager) noteLoss(p *Partition, passedOver bool) {
 	p.mu.Lock()
-	if p.leader == nil || p.lostTo <= p.leader.epochStart {
+	if p.leader == nil || p.lostTo <= p.leader.epochStart && !passedOver {
 		p.mu.Unlock()
 		return
 	}
-	t := stray.Tail{ID: p.id, Topic: p.topic, First: p.leader.epochStart, Last: p.lostTo - 1, LeaderEpoch: p.leaderEpoch, GivenUp: true, Since: time.Now()}
-	p.lostTo = 0
+	t := stray.Tail{ID: p.id, Topic: p.topic, First: p.leader.epochStart, LeaderEpoch: p.leaderEpoch, GivenUp: true, Since: time.Now()}
+	t.Last, p.lostTo = max(p.lostTo, t.First)-1, 0
 	p.mu.Unlock()
-	m.logger.Warn("leading without committed records that this broker has lost",
-		"partition", p.name(), "leader_epoch", t.LeaderEpoch, "first_offset", t.First, "last_offset", t.Last)
+	if fields := []any{"partition", p.name(), "leader_epoch", t.LeaderEpoch, "first_offset", t.First}; t.Last < t.First {
+		m.logger.Warn("leading after an unclean election; acknowledged records may be lost", fields...)
+	} else {
+		m.logger.Warn("leading without committed records that this broker has lost", append(fields, "last_offset", t.Last)...)
+	}
 	m.mu.Lock()
 	m.losses = append(m.losses, loss{t, p.tails})
 	m.mu.Unlock()

@@ -38,7 +38,8 @@ const (
 type Tail struct {
 	ID    fsm.PartitionID
 	Topic string
-	// First and Last are the offsets of the first and the last record.
+	// First and Last are the offsets of the first and the last record. Last is First-1 if it is unknown whether any
+	// records from First on were lost.
 	First, Last int64
 	// LeaderEpoch is the epoch of the election whose leader lacked the records.
 	LeaderEpoch int32

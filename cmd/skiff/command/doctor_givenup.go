@@ -5,6 +5,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -17,7 +18,10 @@ func givenUpProblem(broker int32, h *quorumv1.BrokerHealth) *problem {
 	purge := "skiff broker purge --data-dir " + path.Dir(path.Dir(r.GetPath())) + " --given-up"
 	what := fmt.Sprintf("they may have been acknowledged, and broker %d has kept them", broker)
 	fix := fmt.Sprintf("print them with `skiff log dump %s`, and produce them again if you need them", r.GetPath())
-	if !r.GetKept() {
+	if r.GetLastOffset() < r.GetFirstOffset() {
+		what = "it was unclean, so acknowledged records are lost if only a missing replica had them"
+		fix = "note the offset; a replica that returns saves such records, and otherwise produce them again from their source"
+	} else if !r.GetKept() {
 		what = fmt.Sprintf("they were committed, but broker %d had lost them when it became the leader", broker)
 		fix = "note the offsets, and produce the records again from their source; flush.messages=1 protects a topic from power failures"
 	}
@@ -26,6 +30,32 @@ func givenUpProblem(broker int32, h *quorumv1.BrokerHealth) *problem {
 		fix += fmt.Sprintf("; `%s` lists all ranges", purge)
 	}
 	return newProblem(problemGivenUp, fmt.Sprintf("on the machine of broker %d, %s; then end this report with `%s --yes`", broker, fix, purge),
-		"the election of %s-%d in leader epoch %d gave up offsets %d to %d, as found at %s: %s", r.GetTopic(), r.GetPartitionId(), r.GetLeaderEpoch(),
-		r.GetFirstOffset(), r.GetLastOffset(), time.UnixMilli(r.GetTimeMs()).UTC().Format(time.RFC3339), what)
+		"the election of %s-%d in leader epoch %d gave up %s, as found at %s: %s", r.GetTopic(), r.GetPartitionId(), r.GetLeaderEpoch(),
+		offsetRange(r.GetFirstOffset(), r.GetLastOffset()), time.UnixMilli(r.GetTimeMs()).UTC().Format(time.RFC3339), what)
+}
+
+// offsetRange describes the offsets of a stray.Tail.
+func offsetRange(first, last int64) string {
+	if last < first {
+		return fmt.Sprintf("any records from offset %d on", first)
+	}
+	return fmt.Sprintf("offsets %d to %d", first, last)
+}
+
+// uncleanNotes names the partitions whose leader won an unclean election. After a power failure of all replicas, no
+// broker may know that records were lost.
+func (s *brokerSurvey) uncleanNotes() []string {
+	var elected partitionTally
+	for topic := range s.image.Topics() {
+		for n, p := range topic.Partitions() {
+			if p.UncleanEpoch > 0 && p.UncleanEpoch == p.LeaderEpoch && len(p.Replicas) > 1 && !topicconfig.Of(s.image, nil, topic.Name()).Durable {
+				elected = elected.with(topic.Name(), n)
+			}
+		}
+	}
+	if elected.count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d partitions got their current leader in an unclean election, for example after a power failure, and may have lost their newest records then; see `skiff history %s`",
+		elected.count, elected.example)}
 }

@@ -38,13 +38,15 @@ func (d *dump) tail(path string, notes io.Writer) error {
 	}
 	what := "were never committed"
 	switch {
+	case t.Last < t.First:
+		what = "were lost if a missing replica had them; the file has no records"
 	case t.Bytes == 0:
 		what = "were committed, but this broker had lost them; the file has no records"
 	case t.GivenUp:
 		what = "may have been acknowledged"
 	}
-	fmt.Fprintf(output.Escape(notes), "offsets %d to %d of %s-%d %s (leader epoch %d, %s)\n",
-		t.First, t.Last, t.Topic, t.ID.Partition, what, t.LeaderEpoch, t.Since.UTC().Format(time.RFC3339))
+	fmt.Fprintf(output.Escape(notes), "%s of %s-%d %s (leader epoch %d, %s)\n",
+		offsetRange(t.First, t.Last), t.Topic, t.ID.Partition, what, t.LeaderEpoch, t.Since.UTC().Format(time.RFC3339))
 	d.from = max(d.from, t.First) // the first batch can begin with deleted records
 	_, err = stray.ReadTail(partlog.OSFS{}, path, d.recordBatch)
 	return d.readError(err)
