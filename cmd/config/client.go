@@ -97,7 +97,7 @@ func (c *Client) openTLS(path string, values map[string]string) error {
 	case settings.Key.IsSet():
 		c.QuorumTLS = store
 	case c.BrokerTLS != nil || mode == "required":
-		c.QuorumError = Usage("add ssl.keystore.location to it, or controller.tls=off if the quorum has no TLS; or pass only --bootstrap-server",
+		c.QuorumError = Usage("add ssl.keystore.location to it, or controller.tls=off if the quorum has no TLS. The topic, group, config and acl commands also work with only --bootstrap-server",
 			"the quorum accepts only client certificates, and %s has none", path)
 	}
 	return nil

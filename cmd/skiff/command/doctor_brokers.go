@@ -81,7 +81,11 @@ func (b *probedBroker) isAwaited(img *fsm.Image) bool {
 }
 
 func (b *probedBroker) startFix() string {
-	return cmp.Or(b.localFix, "start it, and read its log if it exits")
+	fix := cmp.Or(b.localFix, "start it, and read its log if it exits")
+	if d := firstFull(b.health); d != nil {
+		return fmt.Sprintf("first free space in %s, because a full broker blocks the writes of its partitions; then %s", d.GetPath(), fix)
+	}
+	return fix
 }
 
 // problem returns the most basic fault of the broker itself, or nil.
@@ -113,7 +117,7 @@ func (b *probedBroker) livenessProblem() *problem {
 	case b.Fenced && b.dialError != nil:
 		return newProblem(problemNodeDown, b.startFix()+"; "+b.explainHint(), "%s is fenced and does not answer: %v", b.name(), b.dialError)
 	case b.localFix != "":
-		return newProblem(problemNodeDown, b.localFix, "%s does not answer", b.name())
+		return newProblem(problemNodeDown, b.startFix(), "%s does not answer", b.name())
 	case b.silent && b.dialError != nil:
 		return newProblem(problemNodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v", b.name(), heartbeatWait, b.dialError)
 	case b.silent:

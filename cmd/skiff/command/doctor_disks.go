@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -53,10 +54,23 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *problem {
 }
 
 func (b *probedBroker) fullDirectory() *problem {
-	for _, d := range b.current().GetDirectories() {
+	d := firstFull(b.current())
+	if d == nil {
+		return nil
+	}
+	effect := "its partitions refuse writes"
+	if d.GetFreeBytes() < d.GetReserveBytes()/4 {
+		effect += ", and its consumer groups cannot commit or rebalance"
+	}
+	return newProblem(problemDisk, freeSpaceFix(d)+"; writes resume without a restart. If the other brokers have space, you can also stop this one",
+		"log directory %s of %s is full, so %s: %s", d.GetPath(), b.name(), effect, diskUsage(d))
+}
+
+// firstFull returns a full directory of a report, or nil. h may be nil.
+func firstFull(h *quorumv1.BrokerHealth) *quorumv1.DirectoryHealth {
+	for _, d := range h.GetDirectories() {
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
-			return newProblem(problemDisk, freeSpaceFix(d)+"; writes resume without a restart",
-				"log directory %s of %s is full, so its partitions refuse writes: %s", d.GetPath(), b.name(), diskUsage(d))
+			return d
 		}
 	}
 	return nil
@@ -70,7 +84,11 @@ func (b *probedBroker) nearlyFull() *problem {
 	}
 	for _, d := range b.health.GetDirectories() {
 		if d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2) && d.GetState() != quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
-			return newProblem(problemDisk, freeSpaceFix(d), "log directory %s of %s is nearly full: %s", d.GetPath(), b.name(), diskUsage(d)).of(b.ID)
+			state := "nearly full"
+			if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
+				state = "full"
+			}
+			return newProblem(problemDisk, freeSpaceFix(d), "log directory %s of %s is %s: %s", d.GetPath(), b.name(), state, diskUsage(d)).of(b.ID)
 		}
 	}
 	return nil
@@ -88,17 +106,19 @@ func diskUsage(d *quorumv1.DirectoryHealth) string {
 	return text + "; the largest topics are " + strings.Join(topics, ", ")
 }
 
-// freeSpaceFix never names an internal topic, because deleting its records would lose committed offsets.
+// freeSpaceFix advises deleting records only if that can free enough. It never names an internal topic, because deleting
+// its records would lose committed offsets.
 func freeSpaceFix(d *quorumv1.DirectoryHealth) string {
-	topic := "NAME"
+	topic, largest := "", int64(0)
 	for _, t := range d.GetLargestTopics() {
 		if !strings.HasPrefix(t.GetTopic(), "__") {
-			topic = t.GetTopic()
-			break
+			topic, largest = cmp.Or(topic, t.GetTopic()), largest+t.GetSizeBytes()
 		}
 	}
-	return fmt.Sprintf("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`; on its machine, `skiff broker purge --data-dir %s` removes deleted topics",
-		topic, d.GetPath())
+	if topic == "" || largest < d.GetReserveBytes()-d.GetFreeBytes() {
+		return fmt.Sprintf("enlarge the disk, or find out with `du` what else fills the file system of %s; deleting the largest topics would not be enough", d.GetPath())
+	}
+	return fmt.Sprintf("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`", topic)
 }
 
 // byteSize formats a size with a binary unit, such as "1.5 GiB".

@@ -14,11 +14,12 @@ func TestDoctorNamesABrokersDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		img := brokerdtest.New(t, 1, 1, nil).Image()
 		b, _ := img.Broker(1)
+		ordersBytes := int64(40 << 30)
 		check := func(state quorumv1.DirectoryState, freeGiB int64, kind problemKind, text string) {
 			t.Helper()
 			health := &quorumv1.BrokerHealth{Directories: []*quorumv1.DirectoryHealth{{
 				Path: "/data", State: state, FreeBytes: freeGiB << 30, TotalBytes: 100 << 30, ReserveBytes: 256 << 20,
-				LargestTopics: []*quorumv1.TopicSize{{Topic: "__consumer_offsets", SizeBytes: 50 << 30}, {Topic: "orders", SizeBytes: 40 << 30}},
+				LargestTopics: []*quorumv1.TopicSize{{Topic: "__consumer_offsets", SizeBytes: 50 << 30}, {Topic: "orders", SizeBytes: ordersBytes}},
 			}}}
 			var r doctorReport
 			(&brokerSurvey{image: img, brokers: []*probedBroker{{Broker: b, health: health}}}).addTo(&r)
@@ -28,6 +29,9 @@ func TestDoctorNamesABrokersDisk(t *testing.T) {
 		check(quorumv1.DirectoryState_DIRECTORY_STATE_OK, 5, problemDisk, "/data of broker 1 is nearly full: 5.0 GiB of 100.0 GiB are free")
 		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, problemDisk, "orders (40.0 GiB)\nenlarge the disk, or delete old records with `skiff config set topic orders")
 		check(quorumv1.DirectoryState_DIRECTORY_STATE_HUNG, 50, problemDisk, "/data of broker 1 hangs")
+
+		ordersBytes = 1 << 20 // deleting the topic would not help
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, problemDisk, "orders (1.0 MiB)\nenlarge the disk, or find out with `du`")
 	})
 }
 

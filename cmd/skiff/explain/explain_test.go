@@ -171,7 +171,7 @@ func TestAStuckReassignment(t *testing.T) {
 	c.fold("an operator asked", change(func(p *metadatav1.PartitionChange) {
 		p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(1, 2, 3, 4), idList(4), idList(3)
 	}))
-	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: its broker is alive and copies from leader 1"},
+	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: its broker is alive, but has not caught up with leader 1"},
 		[]string{"replica 4 must catch up", "reassign cancel orders-0"})
 	c.fence(4, true, "it was killed")
 	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: broker 4 was fenced at metadata offset 12: it was killed"},

@@ -22,7 +22,7 @@ func Waits(f Facts, p fsm.Partition) []string {
 		} else if blocked(f, p, id) {
 			waits = append(waits, fmt.Sprintf("replica %d: it cannot copy from leader %s", id, formatLeader(p.Leader)))
 		} else {
-			waits = append(waits, fmt.Sprintf("replica %d: its broker is alive and copies from leader %s", id, formatLeader(p.Leader)))
+			waits = append(waits, fmt.Sprintf("replica %d: its broker is alive, but has not caught up with leader %s", id, formatLeader(p.Leader)))
 		}
 	}
 	if p.Recovering {
