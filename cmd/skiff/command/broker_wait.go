@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,17 +57,21 @@ The command exits with 10 if --timeout passes first. Here the default of --timeo
 
 // awaitBroker returns the first metadata in which the broker is in sync. It prints each new obstacle. An error of the
 // first read ends the command, because the address or the credentials are probably wrong.
+//
+// It also waits for a new heartbeat, because a machine that was just reset stays in its ISRs until its session ends.
 func (f *finder) awaitBroker(ctx context.Context, id int32) (*fsm.Image, error) {
-	obstacle := ""
+	obstacle, firstHeardMs := "", int64(0)
 	for {
-		img, err := f.confirmedImage(ctx)
+		img, heardMs, err := f.confirmedImage(ctx, id)
 		if err != nil && obstacle == "" && !errors.Is(err, errNoController) {
 			return nil, err
 		}
 		if err == nil {
-			if err = brokerd.CheckInSync(img, id); err == nil {
+			firstHeardMs = cmp.Or(firstHeardMs, heardMs)
+			if err = brokerd.CheckInSync(img, id); err == nil && heardMs > 0 && heardMs != firstHeardMs {
 				return img, nil
 			}
+			err = cmp.Or(err, errNoHeartbeat)
 		}
 		if err.Error() != obstacle && (ctx.Err() == nil || obstacle == "") {
 			obstacle = err.Error()
@@ -83,29 +88,37 @@ func (f *finder) awaitBroker(ctx context.Context, id int32) (*fsm.Image, error) 
 	}
 }
 
-var errNoController = errors.New("no controller is active, so the metadata may be stale")
+var (
+	errNoController = errors.New("no controller is active, so the metadata may be stale")
+	errNoHeartbeat  = errors.New("the broker has not sent its next heartbeat")
+)
 
 // confirmedImage returns metadata that is as new as the active controller's. Without a controller a dead broker is
-// never fenced, so older metadata proves nothing.
-func (f *finder) confirmedImage(ctx context.Context) (*fsm.Image, error) {
+// never fenced, so older metadata proves nothing. heardMs is the time of the broker's last heartbeat, if it is positive.
+func (f *finder) confirmedImage(ctx context.Context, id int32) (_ *fsm.Image, heardMs int64, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerWaitRead)
 	defer cancel()
 	c, _, err := f.quorum(ctx)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer c.Close()
 	statusCtx, cancelStatus := f.withCatchUpTimeout(ctx)
 	defer cancelStatus()
 	status, err := c.ActiveStatus(statusCtx)
 	if err != nil && statusCtx.Err() != nil {
-		return nil, errNoController
+		return nil, 0, errNoController
 	} else if err != nil {
-		return nil, quorumError("read the metadata", err)
+		return nil, 0, quorumError("read the metadata", err)
 	}
 	img, err := readPublic(ctx, c, c.ActiveController(), status.GetNextMetadataOffset())
 	if img == nil || img.NextOffset() < status.GetNextMetadataOffset() {
-		return nil, quorumError("read the metadata", errors.Join(err, ctx.Err()))
+		return nil, 0, quorumError("read the metadata", errors.Join(err, ctx.Err()))
 	}
-	return img, nil
+	for _, o := range status.GetObservers() {
+		if o.GetBrokerId() == id {
+			heardMs = o.GetHeardMs()
+		}
+	}
+	return img, heardMs, nil
 }
