@@ -25,7 +25,7 @@ func (s *brokerSurvey) addTo(r *doctorReport) {
 		if !blames(causes, b.ID) {
 			r.Notes = append(r.Notes, b.notes(s.now)...)
 		}
-		later = append(later, b.nearlyFull(), givenUpProblem(b.ID, b.health).of(b.ID), b.clockSkew())
+		later = append(later, b.nearlyFull(s.image), givenUpProblem(b.ID, b.health).of(b.ID), b.clockSkew())
 		if b.Active() && !b.silent && b.localFix == "" {
 			active++
 		}
@@ -99,7 +99,7 @@ func (b *probedBroker) problem(img *fsm.Image) *problem {
 	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
 		return p
 	}
-	return cmp.Or(b.fullDirectory(), b.offlineReplicas(img), b.metadataProblem())
+	return cmp.Or(b.fullDirectory(img), b.offlineReplicas(img), b.metadataProblem())
 }
 
 func (b *probedBroker) explainHint() string {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -53,7 +54,7 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *problem {
 	return nil
 }
 
-func (b *probedBroker) fullDirectory() *problem {
+func (b *probedBroker) fullDirectory(img *fsm.Image) *problem {
 	d := firstFull(b.current())
 	if d == nil {
 		return nil
@@ -62,7 +63,7 @@ func (b *probedBroker) fullDirectory() *problem {
 	if d.GetFreeBytes() < d.GetReserveBytes()/4 {
 		effect += ", and its consumer groups cannot commit or rebalance"
 	}
-	return newProblem(problemDisk, freeSpaceFix(d)+"; writes resume without a restart. If the other brokers have space, you can also stop this one",
+	return newProblem(problemDisk, freeSpaceFix(img, d)+"; writes resume without a restart. If the other brokers have space, you can also stop this one",
 		"log directory %s of %s is full, so %s: %s", d.GetPath(), b.name(), effect, diskUsage(d))
 }
 
@@ -78,8 +79,8 @@ func firstFull(h *quorumv1.BrokerHealth) *quorumv1.DirectoryHealth {
 
 // nearlyFull returns a problem for a directory that will soon reach its reserve. It also uses the last report of a broker
 // that has stopped.
-func (b *probedBroker) nearlyFull() *problem {
-	if b.fullDirectory() != nil && !b.Fenced {
+func (b *probedBroker) nearlyFull(img *fsm.Image) *problem {
+	if firstFull(b.current()) != nil && !b.Fenced {
 		return nil
 	}
 	for _, d := range b.health.GetDirectories() {
@@ -88,14 +89,14 @@ func (b *probedBroker) nearlyFull() *problem {
 			if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
 				state = "full"
 			}
-			return newProblem(problemDisk, freeSpaceFix(d), "log directory %s of %s is %s: %s", d.GetPath(), b.name(), state, diskUsage(d)).of(b.ID)
+			return newProblem(problemDisk, freeSpaceFix(img, d), "log directory %s of %s is %s: %s", d.GetPath(), b.name(), state, diskUsage(d)).of(b.ID)
 		}
 	}
 	return nil
 }
 
 func diskUsage(d *quorumv1.DirectoryHealth) string {
-	text := fmt.Sprintf("%s of %s are free, and %s are reserved", byteSize(d.GetFreeBytes()), byteSize(d.GetTotalBytes()), byteSize(d.GetReserveBytes()))
+	text := fmt.Sprintf("%s of %s are free, and writes need more than %s", byteSize(d.GetFreeBytes()), byteSize(d.GetTotalBytes()), byteSize(d.GetReserveBytes()))
 	var topics []string
 	for _, t := range d.GetLargestTopics() {
 		topics = append(topics, fmt.Sprintf("%s (%s)", t.GetTopic(), byteSize(t.GetSizeBytes())))
@@ -108,15 +109,20 @@ func diskUsage(d *quorumv1.DirectoryHealth) string {
 
 // freeSpaceFix advises deleting records only if that can free enough. It never names an internal topic, because deleting
 // its records would lose committed offsets.
-func freeSpaceFix(d *quorumv1.DirectoryHealth) string {
+func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) string {
 	topic, largest := "", int64(0)
 	for _, t := range d.GetLargestTopics() {
 		if !strings.HasPrefix(t.GetTopic(), "__") {
 			topic, largest = cmp.Or(topic, t.GetTopic()), largest+t.GetSizeBytes()
 		}
 	}
-	if topic == "" || largest < d.GetReserveBytes()-d.GetFreeBytes() {
+	switch {
+	case d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL && d.GetFreeBytes() > 2*d.GetReserveBytes():
+		return fmt.Sprintf("a write has failed although there is space; check the inodes (`df -i %s`) and the disk quota", d.GetPath())
+	case topic == "" || largest < d.GetReserveBytes()-d.GetFreeBytes():
 		return fmt.Sprintf("enlarge the disk, or find out with `du` what else fills the file system of %s; deleting the largest topics would not be enough", d.GetPath())
+	case !topicconfig.Of(img, nil, topic).Delete:
+		return fmt.Sprintf("enlarge the disk, or delete a topic; retention.ms does not apply to %s, because its cleanup.policy lacks delete", topic)
 	}
 	return fmt.Sprintf("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`", topic)
 }

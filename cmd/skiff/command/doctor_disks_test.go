@@ -12,7 +12,8 @@ import (
 
 func TestDoctorNamesABrokersDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		img := brokerdtest.New(t, 1, 1, nil).Image()
+		c := brokerdtest.New(t, 1, 1, nil)
+		img := c.Image()
 		b, _ := img.Broker(1)
 		ordersBytes := int64(40 << 30)
 		check := func(state quorumv1.DirectoryState, freeGiB int64, kind problemKind, text string) {
@@ -29,7 +30,11 @@ func TestDoctorNamesABrokersDisk(t *testing.T) {
 		check(quorumv1.DirectoryState_DIRECTORY_STATE_OK, 5, problemDisk, "/data of broker 1 is nearly full: 5.0 GiB of 100.0 GiB are free")
 		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, problemDisk, "orders (40.0 GiB)\nenlarge the disk, or delete old records with `skiff config set topic orders")
 		check(quorumv1.DirectoryState_DIRECTORY_STATE_HUNG, 50, problemDisk, "/data of broker 1 hangs")
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 50, problemDisk, "check the inodes (`df -i /data`)")
 
+		c.CreateTopic("orders", 1, 1, map[string]*string{"cleanup.policy": new("compact")})
+		img = c.Image()
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, problemDisk, "retention.ms does not apply to orders")
 		ordersBytes = 1 << 20 // deleting the topic would not help
 		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, problemDisk, "orders (1.0 MiB)\nenlarge the disk, or find out with `du`")
 	})

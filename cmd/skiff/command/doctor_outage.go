@@ -61,7 +61,7 @@ func (s *brokerSurvey) causesWithoutController(waiting []int32) []*problem {
 		if p == nil && b.dialError != nil && !slices.Contains(waiting, b.ID) && b.current() == nil {
 			p = newProblem(problemNodeDown, b.startFix(), "%s does not answer: %v", b.name(), b.dialError)
 		}
-		list = append(list, cmp.Or(p, b.fullDirectory(), s.listenerProblem(b)).of(b.ID))
+		list = append(list, cmp.Or(p, b.fullDirectory(s.image), s.listenerProblem(b)).of(b.ID))
 	}
 	list = byCause(list)
 	return byCause(append(list, s.links(list)...))
