@@ -64,6 +64,7 @@ func certificateProblem(from, to string, failure quorumv1.DialFailure, detail st
 		quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED, quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED:
 		return nil
 	case quorumv1.DialFailure_DIAL_FAILURE_SERVER_CERTIFICATE, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE:
+		fix += "; if it is valid, an administrator can look for it in `skiff pki denied`"
 	case quorumv1.DialFailure_DIAL_FAILURE_SERVER_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED:
 		fix = fmt.Sprintf("check the clocks; then run `skiff pki renew` and install the new files for %s", holder)
 	case quorumv1.DialFailure_DIAL_FAILURE_SERVER_HOST_NAME:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/security/pki"
@@ -51,8 +53,8 @@ active controller; without one, set tls.denied.peers. "skiff pki allow" undoes i
 				return outcome{}, err
 			}
 			out := outcome{items: []itemOutcome{item(denial.GetName(), nil)}, dryRun: resp.GetRehearsal()}
-			if status, err := c.ActiveStatus(ctx); err == nil && !status.GetTls().GetRequired() {
-				out.notes = append(out.notes, "warning: the quorum port does not require TLS, so the holder can still use it; set controller.tls=required")
+			if status, err := c.ActiveStatus(ctx); err == nil {
+				out.notes = denialNotes(denial, status)
 			}
 			return out, nil
 		}})
@@ -63,6 +65,22 @@ active controller; without one, set tls.denied.peers. "skiff pki allow" undoes i
 	return dryRunFlag(cmd, &flags.dryRun)
 }
 
+// denialNotes warns of a denial that does more or less than the operator may expect. status is the active controller's.
+func denialNotes(d *metadatav1.DeniedCertificate, status *quorumv1.StatusResponse) (notes []string) {
+	if !status.GetTls().GetRequired() {
+		notes = append(notes, "warning: the quorum port does not require TLS, so the holder can still use it; set controller.tls=required")
+	}
+	if strings.HasPrefix(d.GetName(), "User:") {
+		notes = append(notes, "this denies certificates, not passwords; `skiff user delete` removes a password")
+	}
+	for _, o := range status.GetObservers() {
+		if strings.HasSuffix(d.GetName(), fmt.Sprintf("/%s/%d", principal.Broker, o.GetBrokerId())) && d.GetSuccessorKey() == "" {
+			notes = append(notes, fmt.Sprintf("warning: broker %d is registered, and cannot serve with a denied certificate; to undo that, run `skiff pki allow %s`", o.GetBrokerId(), d.GetName()))
+		}
+	}
+	return notes
+}
+
 // denial returns what the arguments and flags ask for.
 func (d denyFlags) denial(args []string) (*metadatav1.DeniedCertificate, error) {
 	const usage = "write skiff pki deny NAME [--except FILE], or skiff pki deny --cert FILE"
@@ -70,6 +88,9 @@ func (d denyFlags) denial(args []string) (*metadatav1.DeniedCertificate, error) 
 		certificate, err := pki.ReadCertificate(d.cert)
 		if err != nil {
 			return nil, config.Usage("pass a certificate in PEM format", "%v", err)
+		}
+		if certificate.IsCA {
+			return nil, config.Usage("replace the CA with `skiff pki new-ca`", "%s is a CA, and denying its key would not deny the certificates that it has issued", d.cert)
 		}
 		return &metadatav1.DeniedCertificate{Name: principal.KeyFingerprint(certificate), Reason: cmp.Or(d.reason, "key of "+certificate.Subject.String())}, nil
 	}
