@@ -138,9 +138,18 @@ func (m *Manager) Isolated(id fsm.PartitionID) bool {
 	if err != nil {
 		return false
 	}
+	if m.hangs(p) {
+		return true
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return m.isolated(p)
+}
+
+// hangs reports whether a write to the directory of p has waited for a session timeout. That write may hold p.mu, and
+// then also blocks new metadata. So p counts as isolated, and Metadata requests do not wait for it. There must be a lease.
+func (m *Manager) hangs(p *Partition) bool {
+	return p.dir.writes.Longest() > m.contacts.lease.Load().timeout
 }
 
 // CutOff reports whether this broker is isolated in every partition in which another replica could replace it, and
@@ -170,6 +179,10 @@ func (m *Manager) checkIsolation() (isolated, connected int64) {
 		return 0, 0
 	}
 	for _, p := range m.openPartitions() {
+		if m.hangs(p) {
+			isolated++
+			continue
+		}
 		p.mu.Lock()
 		switch successors := m.successors(p); {
 		case len(successors) == 0:

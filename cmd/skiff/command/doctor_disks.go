@@ -26,7 +26,7 @@ func (b *probedBroker) brokenDirectory() *problem {
 				"log directory %s of %s has failed: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_HUNG {
-			return newProblem(problemDisk, fmt.Sprintf("check the device; `skiff broker fence %d` lets the other replicas go on without it", b.ID),
+			return newProblem(problemDisk, fmt.Sprintf("check the device; `skiff broker fence %d` lets the other replicas go on without it; then stop its process", b.ID),
 				"log directory %s of %s hangs: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 	}
