@@ -53,6 +53,7 @@ func outages() []outage {
 		{"expired certificate", broker, (*stage).expireCertificate},
 		{"certificate for another host", broker, (*stage).certifyAnotherHost},
 		{"certificate of another CA", broker, (*stage).certifyByAnotherCA},
+		{"denied certificate", broker, (*stage).denyVictim},
 
 		{"full disk", broker, diskFault((*harness.Disk).Fill, (*harness.Disk).Free, victim)},
 		{"all disks full", []site{{1}, {2}, {3}}, diskFault((*harness.Disk).Fill, (*harness.Disk).Free, "b1", "b2", "b3")},
@@ -166,6 +167,12 @@ func (s *stage) certifyByAnotherCA() func() {
 	other, err := pki.NewAuthority("local", time.Now())
 	s.must(err)
 	return s.restartWith(s.keystore(pkitest.From(s.t, other), func(*x509.Certificate) {}))
+}
+
+func (s *stage) denyVictim() func() {
+	name := fmt.Sprint("skiff://local/broker/", victimID)
+	s.skiff("pki", "deny", name)
+	return func() { s.skiff("pki", "allow", name) }
 }
 
 // diskFault is a fault after which a broker must resume without a restart.
