@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"os"
 	"slices"
 	"time"
 
@@ -106,7 +105,7 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 	if disk.IsFull(err) && img.Confirmed() && m.cfg.StrayFreeBytesMin >= 0 {
 		// The next purge would delete the stray anyway.
 		m.logger.Warn("deleting an unassigned replica: the disk is too full to move it to stray/", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition)
-		m.logIfError("cannot delete an unassigned replica", os.RemoveAll(d.strays.PartitionDir(id)))
+		m.logIfError("cannot delete an unassigned replica", d.strays.Delete(id))
 		return
 	}
 	if err != nil {

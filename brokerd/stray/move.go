@@ -38,6 +38,24 @@ func (s *Store) Put(id fsm.PartitionID, t Removal) (string, error) {
 	return name.String(), nil
 }
 
+// Delete removes a replica without a rename, which a full disk can refuse. Its log must be closed.
+//
+// It removes the newest segment first. A crash then leaves a shorter log and never one with a gap, which matters if the
+// replica is assigned to this broker again.
+func (s *Store) Delete(id fsm.PartitionID) error {
+	dir := s.PartitionDir(id)
+	entries, err := os.ReadDir(dir) // sorted by name, so segments are in the order of their offsets
+	if err != nil {
+		return fmt.Errorf("delete replica: %w", err)
+	}
+	for _, e := range slices.Backward(entries) {
+		if err := s.do.removeAll(filepath.Join(dir, e.Name())); err != nil {
+			return fmt.Errorf("delete replica: %w", err)
+		}
+	}
+	return s.do.remove(dir)
+}
+
 func (s *Store) writeInfo(dir string, i info) error {
 	file, err := i.encode()
 	if err != nil {

@@ -74,6 +74,32 @@ func TestAStrayKeepsWhatWasKnownOfItsTopic(t *testing.T) {
 	}
 }
 
+func TestAnInterruptedDeleteLeavesALogWithoutAGap(t *testing.T) {
+	segments := []string{"00000000000000000000.log", "00000000000000000090.log", "00000000000000000100.log"}
+	for removed := range len(segments) + 1 {
+		s := open(t, t.TempDir())
+		dir := s.PartitionDir(testID)
+		for _, name := range segments {
+			if err := errors.Join(os.MkdirAll(dir, 0o750), os.WriteFile(filepath.Join(dir, name), nil, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		left := removed
+		s.do.removeAll = func(path string) error {
+			if left--; left < 0 {
+				return errors.New("crash")
+			}
+			return os.RemoveAll(path)
+		}
+		err := s.Delete(testID)
+		names, listErr := partlog.OSFS{}.ReadDir(dir)
+		slices.Sort(names)
+		if done := removed == len(segments); (err == nil) != done || (listErr != nil) != done || !slices.Equal(names, segments[:len(segments)-removed]) {
+			t.Fatalf("after %d removals: files %q, %v, %v", removed, names, err, listErr)
+		}
+	}
+}
+
 func TestANewerStrayIsTakenBackBeforeAnOlderOne(t *testing.T) {
 	s := open(t, t.TempDir())
 	for offset, content := range map[int64]string{9: "old", 10: "new"} {
