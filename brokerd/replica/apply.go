@@ -238,7 +238,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	p.isolated = m.isolated
 	p.plainBytesMax, p.requestFlush = m.cfg.PlainBytesMax, d.committer.add
 	p.settings, p.retained = s, limitsOf(s)
-	p.tails = tailStore{fs: cmp.Or[partlog.FS](opts.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir)}
+	p.tails = tailStore{fs: cmp.Or[partlog.FS](opts.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails}
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}

@@ -167,6 +167,8 @@ type Manager struct {
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
+	// largeTails is tailStore.large.
+	largeTails chan func(context.Context)
 
 	// The following fields are owned by the goroutine that calls Apply.
 	//
@@ -200,7 +202,7 @@ func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
-		retainWake: make(chan struct{}, 1),
+		retainWake: make(chan struct{}, 1), largeTails: make(chan func(context.Context)),
 		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32]int{},
 	}
 	if err := m.openDirectories(); err != nil {
@@ -214,6 +216,7 @@ func Open(cfg Config) (*Manager, error) {
 	m.running.Go(func() { m.proposer.run(ctx) })
 	m.running.Go(func() { m.runMaintenance(ctx) })
 	m.running.Go(func() { m.cleanLogs(ctx) })
+	m.running.Go(func() { m.copyLargeTails(ctx) })
 	m.running.Go(func() { m.watchIsolation(ctx) })
 	m.running.Go(func() { m.watchDirectories(ctx) })
 	for _, d := range m.online() {

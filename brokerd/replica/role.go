@@ -237,6 +237,8 @@ type follower struct {
 	high int64
 	// uncleanEpoch is the leader epoch of the partition's latest unclean election, or 0.
 	uncleanEpoch int32
+	// tailCopy is the latest copy of a large tail in this leader epoch, or nil.
+	tailCopy *tailCopy
 }
 
 // updateHigh applies the high watermark from a Fetch response, given the local log end offset. It reports whether the

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,13 +18,31 @@ const (
 	tailChunkBytes = 1 << 20
 	// tailMarginBytesMax limits the free space that a copy must leave; see checkFits.
 	tailMarginBytesMax = 256 << 20
+	// tailInlineBytesMax is the largest tail that a fetcher copies itself. Its other partitions wait meanwhile.
+	tailInlineBytesMax = 4 << 20
+	// tailRetryDelay is the pause after a large copy has failed. Each attempt can write gigabytes.
+	tailRetryDelay = 10 * time.Second
 )
 
 // tailStore is the place where a partition saves the records that it cuts off. Without a file system it saves none.
 type tailStore struct {
 	fs  partlog.FS
 	dir string
+	// large passes a copy to Manager.copyLargeTails. It is unbuffered, so a send succeeds only while no copy runs. If it
+	// is nil, the fetcher copies all tails.
+	large chan<- func(context.Context)
 }
+
+// tailCopy is a copy that runs in the background. Partition.mu guards it.
+type tailCopy struct {
+	tail stray.Tail
+	err  error
+	// ended is zero while the copy runs.
+	ended time.Time
+}
+
+// errSavingTail is returned until a large tail is saved. The fetcher then repeats its fetch.
+var errSavingTail = errors.New("saving records to stray/ before it truncates them")
 
 // keptTail is the result of keepTail. It is zero if the response removes no records that the leader lacks.
 type keptTail struct {
@@ -45,11 +64,19 @@ func (p *Partition) keepTail(c fetchedData) (keptTail, error) {
 	if !ok {
 		return keptTail{}, nil
 	}
-	err := p.saveTail(&t, c.leaderEpoch)
+	base, size, err := p.log.SizeFrom(t.First)
+	if err == nil {
+		t.First = max(base, p.log.StartOffset()) // a truncation removes whole batches
+		if size > tailInlineBytesMax && p.tails.large != nil {
+			t.Path, err = p.saveLargeTail(t, size, c.leaderEpoch)
+		} else {
+			t.Path, err = p.saveTail(context.Background(), t, size, c.leaderEpoch)
+		}
+	}
 	switch {
 	case err == nil:
 		return keptTail{Tail: t}, nil
-	case errors.Is(err, errNotFollowing):
+	case errors.Is(err, errNotFollowing) || errors.Is(err, errSavingTail):
 		return keptTail{}, err
 	case t.GivenUp:
 		return keptTail{}, fmt.Errorf("%s is not truncated, because offsets %d to %d may have been acknowledged and cannot be saved: %w", p.name(), t.First, t.Last, err)
@@ -85,21 +112,54 @@ func (p *Partition) planTail(c fetchedData) (stray.Tail, bool) {
 	return t, t.First < end
 }
 
-// saveTail copies the batches from t.First on. It moves t.First back to the start of its batch, which a truncation
-// removes whole, and sets t.Path.
-func (p *Partition) saveTail(t *stray.Tail, leaderEpoch int32) error {
-	base, size, err := p.log.SizeFrom(t.First)
-	if err != nil {
-		return err
+// saveLargeTail is saveTail in the background. It returns errSavingTail until the copy has ended, and then its result.
+// The log does not grow meanwhile, because the leader sends no records to a follower that has diverged.
+func (p *Partition) saveLargeTail(t stray.Tail, size int64, leaderEpoch int32) (path string, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.follower == nil || p.leaderEpoch != leaderEpoch {
+		return "", errNotFollowing
 	}
-	t.First = max(base, p.log.StartOffset())
+	if c := p.follower.tailCopy; c != nil && !c.ended.IsZero() && c.tail.First <= t.First && c.tail.Last == t.Last {
+		if c.err == nil || t.Since.Sub(c.ended) < tailRetryDelay {
+			return c.tail.Path, c.err
+		}
+	}
+	c := &tailCopy{tail: t}
+	select {
+	case p.tails.large <- func(ctx context.Context) {
+		path, err := p.saveTail(ctx, t, size, leaderEpoch)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		c.tail.Path, c.err, c.ended = path, err, p.view().now
+	}:
+		p.follower.tailCopy = c
+	default: // this copy or another one is running
+	}
+	return "", fmt.Errorf("%s is %w: %d bytes", p.name(), errSavingTail, size)
+}
+
+// copyLargeTails runs one copy at a time, so that checkFits sees the space that the previous one took.
+func (m *Manager) copyLargeTails(ctx context.Context) {
+	for {
+		select {
+		case save := <-m.largeTails:
+			save(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// saveTail copies the batches of t, which have the given size, and returns the path of the copy.
+func (p *Partition) saveTail(ctx context.Context, t stray.Tail, size int64, leaderEpoch int32) (path string, err error) {
 	if err := p.dir.checkFits(size); err != nil {
-		return err
+		return "", err
 	}
-	t.Path, err = stray.SaveTail(p.tails.fs, p.tails.dir, *t, lastRecordEpoch(p.log), func(w io.Writer) error {
+	return stray.SaveTail(p.tails.fs, p.tails.dir, t, lastRecordEpoch(p.log), func(w io.Writer) error {
 		for offset := t.First; offset <= t.Last; {
 			read, err := p.log.Read(offset, tailChunkBytes, t.Last+1, true)
-			if err := errors.Join(p.checkFollower(leaderEpoch), err); err != nil {
+			if err := errors.Join(ctx.Err(), p.checkFollower(leaderEpoch), err); err != nil {
 				return err
 			}
 			if read.NextOffset <= offset {
@@ -112,7 +172,6 @@ func (p *Partition) saveTail(t *stray.Tail, leaderEpoch int32) error {
 		}
 		return nil
 	})
-	return err
 }
 
 // checkFits returns an error unless a copy of that size leaves a margin of free space. The copy exists beside the

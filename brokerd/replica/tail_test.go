@@ -1,13 +1,17 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
@@ -71,7 +75,7 @@ func keptTails(t *testing.T, disk partlog.FS) []string {
 	for _, tail := range tails {
 		next := tail.First
 		_, err := stray.ReadTail(disk, tail.Path, func(batch []byte) error {
-			return recordbatch.Iterate(batch, 1<<20, func(r recordbatch.Record) bool {
+			return recordbatch.Iterate(batch, 4<<20, func(r recordbatch.Record) bool {
 				if string(r.Value) == fmt.Sprintf("1/%d", next) {
 					next++
 				}
@@ -160,4 +164,37 @@ func TestOnlyUncommittedRecordsAreCutOffWithoutACopy(t *testing.T) {
 			t.Fatalf("with free space the log ends at %d: %v", b.log.EndOffset(), err)
 		}
 	}
+}
+
+// The fetcher also serves other partitions, so it must not wait for a long copy, or repeat a failed one at every fetch.
+func TestALargeTailIsCopiedInTheBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := partlogtest.New()
+		b := replicaOn(t, disk)
+		b.copyBatches(1, 10, 100_000, 100_000, 100_000)
+		m := &Manager{largeTails: make(chan func(context.Context))}
+		go m.copyLargeTails(t.Context())
+		b.tails.large, b.newView = m.largeTails, func(topicconfig.Settings) view { return view{now: time.Now()} }
+		b.followAfter(2)
+		fetch := func(want error, wantEnd int64) {
+			t.Helper()
+			synctest.Wait()
+			if _, err := b.applyFetch(divergesAt(10)); !errors.Is(err, want) || b.log.EndOffset() != wantEnd {
+				t.Fatalf("error %v and end offset %d, want %v and %d", err, b.log.EndOffset(), want, wantEnd)
+			}
+		}
+
+		fetch(errSavingTail, 300_010)
+		fetch(fs.ErrNotExist, 300_010) // the directory for tails is missing
+		if err := disk.MkdirAll(testTailsDir); err != nil {
+			t.Fatal(err)
+		}
+		fetch(fs.ErrNotExist, 300_010)
+		time.Sleep(tailRetryDelay)
+		fetch(errSavingTail, 300_010)
+		fetch(nil, 10)
+		if got := keptTails(t, disk); !slices.Equal(got, []string{"10-300009 given up: true"}) {
+			t.Fatalf("kept %q", got)
+		}
+	})
 }
