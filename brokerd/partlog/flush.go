@@ -11,6 +11,9 @@ import (
 // of recovery.
 const checkpointBytes = 64 << 20
 
+// startFlushBytesMax is the most unsynced data for which StartFlush does anything. Starting a large write can block.
+const startFlushBytesMax = 256 << 10
+
 // errTruncated is returned when a truncation removed the records that a caller wanted to flush.
 var errTruncated = errors.New("truncated before the flush")
 
@@ -30,6 +33,28 @@ func (l *Log) Flush() error {
 		return err
 	}
 	return nil
+}
+
+// StartFlush starts to write the latest appends to disk, and does not wait. It makes nothing durable. It only makes the
+// next Flush faster, if many logs are flushed together. An I/O error fails the log, so that Flush returns it.
+func (l *Log) StartFlush() {
+	if !l.disk.tryLock() {
+		return
+	}
+	defer l.disk.unlock()
+	s := l.view.Load().active()
+	unsynced := s.size.Load() - s.synced
+	if unsynced <= 0 || unsynced > startFlushBytesMax {
+		return
+	}
+	_ = s.withFile(func(file File) error { // if the file cannot be opened, Flush reports that
+		if f, ok := file.(interface{ startWrite(offset int64) error }); ok {
+			if err := f.startWrite(s.synced); err != nil {
+				return l.fail("flush", fmt.Errorf("segment %d: %w", s.base, err))
+			}
+		}
+		return nil
+	})
 }
 
 // flushTo returns once all offsets below target are on disk. It checks again after acquiring l.disk, because the

@@ -2,71 +2,109 @@ package replica
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// flushersMax is how many logs of one directory are flushed at the same time. The file system combines concurrent
-// syncs into one flush of the disk's cache. Each sync occupies a thread.
-const flushersMax = 16
+const (
+	// flushersMax is how many logs of one directory are flushed at the same time. The file system combines concurrent
+	// syncs into one flush of the disk's cache. Each sync occupies a thread.
+	flushersMax = 64
+	// roundWaitMax is how long the next round waits for the last syncs of a round. One log with much unflushed data must
+	// not delay the others for longer.
+	roundWaitMax = 20 * time.Millisecond
+)
 
-// committer flushes the logs of one directory in the order of their requests (ADR 0008). It needs no timer: the appends
-// that arrive while a log waits for its turn share its fsync, so a slower disk gets larger writes.
+// committer flushes the logs of one directory in rounds (ADR 0008). A round takes all logs that have asked for a flush.
+// The appends that arrive meanwhile share the next round, so a slower disk gets larger writes.
+//
+// A round first starts the writes of all its logs, and then syncs them. The file system can then record all their new
+// sizes in one commit of its journal. For 1,000 small appends on XFS, that halves the time.
 //
 // Each directory has its own committer, so a slow disk does not delay the others.
 type committer struct {
 	counters *counters
+	// flushers has an element for each running flush.
+	flushers chan struct{}
 	running  sync.WaitGroup
+	stopped  atomic.Bool
 
 	mu sync.Mutex
 	// mu guards the following. It is acquired while Partition.mu is held.
 	//
 	// queue holds a partition at most once; see flushState.queued.
-	queue    []*Partition
-	flushers int
-	stopped  bool
+	queue []*Partition
+	// active is true while a goroutine runs rounds.
+	active bool
 }
 
 // add queues a flush of p. It does not block.
 func (c *committer) add(p *Partition) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stopped {
+	if c.stopped.Load() {
 		return
 	}
 	c.queue = append(c.queue, p)
-	if c.flushers < flushersMax {
-		c.flushers++
+	if !c.active {
+		c.active = true
 		c.running.Go(c.run)
 	}
 }
 
 // run flushes logs until the queue is empty.
 func (c *committer) run() {
-	for p := c.next(); p != nil; p = c.next() {
-		begun := time.Now()
-		p.flush()
-		c.counters.flushes.Add(1)
-		c.counters.flushNanos.Add(int64(time.Since(begun)))
+	for round := c.next(); len(round) > 0; round = c.next() {
+		if len(round) > 1 {
+			for _, p := range round {
+				p.startFlush()
+			}
+		}
+		c.flushAll(round)
 	}
 }
 
-// next removes the oldest partition from the queue. If there is none, it returns nil, and the caller must exit.
-func (c *committer) next() *Partition {
+// flushAll flushes the logs. It returns when all are done, or roundWaitMax after the last one has begun.
+func (c *committer) flushAll(round []*Partition) {
+	var left atomic.Int64
+	left.Store(int64(len(round)))
+	done := make(chan struct{})
+	for _, p := range round {
+		if c.stopped.Load() {
+			return
+		}
+		c.flushers <- struct{}{}
+		c.running.Go(func() {
+			begun := time.Now()
+			p.flush()
+			c.counters.flushes.Add(1)
+			c.counters.flushNanos.Add(int64(time.Since(begun)))
+			<-c.flushers
+			if left.Add(-1) == 0 {
+				close(done)
+			}
+		})
+	}
+	select {
+	case <-done:
+	case <-time.After(roundWaitMax):
+	}
+}
+
+// next empties the queue and returns its partitions. If it was empty, the caller must exit.
+func (c *committer) next() []*Partition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.queue) == 0 {
-		c.flushers--
-		return nil
-	}
-	p := c.queue[0]
-	c.queue[0], c.queue = nil, c.queue[1:]
-	return p
+	round := c.queue
+	c.queue, c.active = nil, len(round) > 0
+	return round
 }
 
 // stop discards the queue and waits for the running flushes.
 func (c *committer) stop() {
 	c.mu.Lock()
-	c.stopped, c.queue = true, nil
+	c.stopped.Store(true)
+	c.queue = nil
 	c.mu.Unlock()
 	c.running.Wait()
 }

@@ -103,7 +103,7 @@ func (m *Manager) openDirectories() error {
 	for _, c := range m.cfg.Directories {
 		d := &directory{Directory: c, broken: broken, logger: m.logger, diskSpace: m.cfg.Space, fs: m.cfg.Log.FS}
 		d.space.changes = &m.spaceChanges
-		d.committer.counters = &m.counters
+		d.committer.counters, d.committer.flushers = &m.counters, make(chan struct{}, flushersMax)
 		m.dirs = append(m.dirs, d)
 		if c.Failed != nil {
 			err := fmt.Errorf("log directory %s is offline: %w: %w", c.Path, ErrStorage, c.Failed)

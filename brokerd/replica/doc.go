@@ -22,8 +22,8 @@
 // # Concurrency
 //
 // Manager.Apply and Manager.Reopen must be called from one goroutine. The other methods are safe for concurrent use. The
-// manager runs up to two fetchers for each leader, up to 16 flushes for each directory, and one goroutine each for ISR
-// proposals, maintenance, compaction and directory failures.
+// manager runs up to two fetchers for each leader, up to 64 flushes for each directory, and one goroutine each for ISR
+// proposals, maintenance, compaction, large tails and directory failures.
 //
 // Manager.mu guards the map of partitions. Partition.mu guards the role, the high watermark and the waiters, and is held
 // during the leader's append. The two never nest, and neither is held during an fsync or a network call. The log's own

@@ -89,6 +89,12 @@ func (p *Partition) flushOverdue() {
 	p.scheduleFlush()
 }
 
+// startFlush starts the writes of a queued flush. If that fails the log, flush reports it.
+func (p *Partition) startFlush() {
+	defer p.dir.pending().End(p.dir.pending().Begin())
+	p.log.StartFlush()
+}
+
 // flush runs a queued flush. Appends continue meanwhile, and may queue the next one.
 //
 // A failed fsync takes the directory offline and is not retried. The kernel may have dropped the dirty pages, and a

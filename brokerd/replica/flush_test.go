@@ -189,6 +189,8 @@ func (s *testManager) startAppend(id fsm.PartitionID) Appended {
 	return a
 }
 
+// The first log gets a round of its own, and its sync hangs. That delays the next round, which has all other logs, only
+// for roundWaitMax.
 func TestFlushesOverlapAndAppendsShareThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const logs = flushersMax + 4
@@ -203,6 +205,11 @@ func TestFlushesOverlapAndAppendsShareThem(t *testing.T) {
 				synctest.Wait()
 			}
 		}
+		if n := held.Load(); n != 1 {
+			t.Errorf("%d syncs have begun during the first round, want 1", n)
+		}
+		time.Sleep(roundWaitMax)
+		synctest.Wait()
 		if n := held.Load(); n != flushersMax {
 			t.Errorf("I20: %d syncs at the same time, want %d", n, flushersMax)
 		}
@@ -210,8 +217,8 @@ func TestFlushesOverlapAndAppendsShareThem(t *testing.T) {
 		if err := errors.Join(s.AwaitFlushed(t.Context(), appends)...); err != nil {
 			t.Fatal(err)
 		}
-		// A log that was being synced needs one more sync, and a log that waited needs only one.
-		if n, want := held.Load(), int64(logs+flushersMax); n != want {
+		// Only the first log got appends during its sync.
+		if n, want := held.Load(), int64(logs+1); n != want {
 			t.Errorf("%d syncs for %d appends, want %d", n, len(appends), want)
 		}
 	})

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -125,10 +127,15 @@ func (s *testManager) write(records ...*metadatav1.Record) {
 func (s *testManager) create(topic byte) fsm.PartitionID {
 	id := fsm.UUID{15: topic}
 	s.write(
-		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: string([]byte{'a' + topic}), TopicId: id.Bytes()}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: topicName(topic), TopicId: id.Bytes()}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1}, Isr: []int32{1}, Leader: 1}}},
 	)
 	return fsm.PartitionID{Topic: id}
+}
+
+// topicName returns "b" for 1, "c" for 2, and so on. After "z" it adds a number.
+func topicName(topic byte) string {
+	return strings.TrimSuffix(fmt.Sprintf("%c%d", 'a'+topic%26, topic/26), "0")
 }
 
 func (s *testManager) remove(id fsm.PartitionID) {
