@@ -17,8 +17,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 rounds=${1:-2} port=${PORT:-29192}
-workloads=(produce consume latency partitions) table=compare
-if [[ -n ${DURABLE:-} ]]; then workloads=(batches-16k producers-48 partitions-1k batches-256k) table=compare-durable; fi
+# Each phase has its own warm-up. The topic of 1,000 partitions comes last, because even idle it slows down every fetch
+# of Kafka's followers.
+phases=('produce consume latency partitions') table=compare
+if [[ -n ${DURABLE:-} ]]; then phases=('batches-16k producers-48 batches-256k' partitions-1k) table=compare-durable; fi
 if [[ -n ${SHORT:-} ]]; then : "${WARM_SECONDS:=45}" "${RUN_SECONDS:=3}" "${RUN_MB:=400}" "${RUNS:=2}"; fi
 work=$(mktemp -d)
 bin=${BIN:-$work/bin} libs=${KAFKA_LIBS:-$work/libs}
@@ -118,14 +120,17 @@ measure() { # measure kafka|skiff
 	[[ $1 == kafka ]] || warm=$((warm / 3))
 	mkdir "$work/data"
 	"start_$1"
-	echo "$1: warming up" >&2
+	local label=$1 flags=() phase workloads
 	if [[ $1 == skiff && -n ${DURABLE:-} ]]; then
+		label=durable flags=(-durable)
 		load skiff 0 producers-1 beside
 		load durable 0 -durable producers-1 beside
-		load durable "$warm" -durable "${workloads[@]}"
-	else
-		load "$1" "$warm" "${workloads[@]}"
 	fi
+	for phase in "${phases[@]}"; do
+		echo "$1: warming up for $phase" >&2
+		read -ra workloads <<<"$phase"
+		load "$label" "$warm" "${flags[@]}" "${workloads[@]}"
+	done
 	stop_cluster
 }
 
