@@ -66,6 +66,7 @@ type options struct {
 	span     time.Duration
 	bytesMax int64
 	rounds   int
+	rate     int
 }
 
 // run runs the named workloads.
@@ -125,6 +126,7 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 	flags.IntVar(&seconds, "seconds", 10, "maximum duration of one run, in seconds")
 	flags.IntVar(&megabytes, "mb", 2000, "maximum megabytes that one run produces")
 	flags.IntVar(&o.rounds, "rounds", 1, "number of times to run each workload")
+	flags.IntVar(&o.rate, "rate", 2000, "records per second of the latency workload, and of each topic in beside")
 	if err := flags.Parse(args); err != nil {
 		return o, nil, err
 	}
@@ -141,8 +143,8 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 			return o, nil, fmt.Errorf("unknown workload %q: expected one of %s", name, known)
 		}
 	}
-	if seconds < 1 || megabytes < 1 || o.rounds < 1 || o.recordBytes < 1 {
-		return o, nil, errors.New("-seconds, -mb, -rounds and -record must be at least 1")
+	if seconds < 1 || megabytes < 1 || o.rounds < 1 || o.rate < 1 || o.recordBytes < 1 {
+		return o, nil, errors.New("-seconds, -mb, -rounds, -rate and -record must be at least 1")
 	}
 	return o, names, o.find(ctx, data, brokers, pids)
 }

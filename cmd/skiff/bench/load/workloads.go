@@ -14,8 +14,6 @@ const (
 	// manyPartitions and smallRecordBytes define the partitions workload.
 	manyPartitions   = 1000
 	smallRecordBytes = 100
-	// latencyRate is the number of records per second in the latency workload.
-	latencyRate = 2000
 	// clockInterval is the number of records between two checks of the clock.
 	clockInterval = 64
 )
@@ -126,8 +124,8 @@ func latency(ctx context.Context, l *loader) (func(context.Context) (totals, err
 		var mu sync.Mutex
 		var m totals
 		began := time.Now()
-		for i := range int64(l.span.Seconds() * latencyRate) {
-			due := began.Add(time.Duration(i) * time.Second / latencyRate)
+		for i := range int64(l.span.Seconds() * float64(l.rate)) {
+			due := began.Add(time.Duration(i) * time.Second / time.Duration(l.rate))
 			if wait := time.Until(due); wait > 0 {
 				if err := pause(ctx, wait); err != nil {
 					return m, err
