@@ -198,7 +198,11 @@ type loss struct {
 // a restore have their own report.
 func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
 	old := c.Old
-	if old == nil || old.AwaitingInventory || !c.NewLeaderEpoch || (registration{Partition: *c.New}).uncleanEpoch() != c.New.LeaderEpoch {
+	// NewLeaderEpoch does not prove an election: it is also set for a log that is opened again.
+	if old == nil || old.LeaderEpoch == c.New.LeaderEpoch {
+		return false
+	}
+	if old.AwaitingInventory || (registration{Partition: *c.New}).uncleanEpoch() != c.New.LeaderEpoch {
 		return false
 	}
 	isDown := func(id int32) bool {

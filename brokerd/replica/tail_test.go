@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
@@ -197,4 +198,14 @@ func TestALargeTailIsCopiedInTheBackground(t *testing.T) {
 			t.Fatalf("kept %q", got)
 		}
 	})
+}
+
+// A leader opens its log again, for example after its disk was full.
+func TestOpeningALogAgainIsNoUncleanElection(t *testing.T) {
+	for _, epoch := range []int32{0, 3} {
+		p := fsm.Partition{Leader: 1, ISR: []int32{1}, LeaderEpoch: epoch, UncleanEpoch: epoch}
+		if passedOver(fsm.LocalPartition{Old: &p, New: &p, NewLeaderEpoch: true}, nil) {
+			t.Errorf("leader epoch %d: an unclean election is reported", epoch)
+		}
+	}
 }
