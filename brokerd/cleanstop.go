@@ -67,15 +67,16 @@ func (b *Broker) checkLastStop() (err error) {
 	if b.previousEpoch, err = b.directories.consumeCleanStops(); err != nil || b.previousEpoch < 0 && b.intactSince == unknownEpoch {
 		return err
 	}
+	var dirs []string
 	for _, d := range b.directories.online() {
-		if paths := replica.ShortenedLogs(b.cfg.LogFS, d.path, b.wasAssigned); len(paths) > 0 {
-			b.logger.Warn("logs have lost committed records since the last stop; starting as after a power failure", "logs", len(paths), "first", paths[0])
-			b.previousEpoch = -1
-			b.intactSince, err = b.directories.checkBootMarks("") // removes the marks
-			return err
-		}
+		dirs = append(dirs, d.path)
 	}
-	return nil
+	if names := replica.ShortenedLogs(b.cfg.LogFS, dirs, b.wasAssigned); len(names) > 0 {
+		b.logger.Warn("logs have lost committed records since the last stop; starting as after a power failure", "logs", len(names), "first", names[0])
+		b.previousEpoch = -1
+		b.intactSince, err = b.directories.checkBootMarks("") // removes the marks
+	}
+	return err
 }
 
 // wasAssigned reports whether the stored metadata gives this broker a replica of the partition, or is missing.

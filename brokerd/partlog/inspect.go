@@ -67,7 +67,8 @@ func inspect(fsys FS, dir string) (Summary, error) {
 	if s.Clean = m.clean && m.activeBase == active && m.activeSize == activeSize; s.Clean {
 		s.EndOffset = m.end
 	}
-	lostEnd := m.clean && (active < m.activeBase || active == m.activeBase && activeSize < m.activeSize)
+	// On a full disk, an empty last segment has no file.
+	lostEnd := m.clean && m.activeSize > 0 && (active < m.activeBase || active == m.activeBase && activeSize < m.activeSize)
 	s.Shortened = m.recoveryPoint > m.start && (len(bases) == 0 || bases[0] > m.start || lostEnd)
 	s.LastEpoch = epochs.lastRecord(s.StartOffset, s.EndOffset)
 	if latest, ok := epochs.latest(); ok {

@@ -80,23 +80,32 @@ func encodeHighWatermarks(highs map[string]int64) []byte {
 	return b.Bytes()
 }
 
-// ShortenedLogs returns the logs in dir that lack records below their checkpointed high watermarks, for example because
-// an operator or fsck has removed files. Call it before Open. It reads no records, so it finds only missing and
-// truncated files. It skips the replicas for which assigned returns false: they were removed after the checkpoint.
-func ShortenedLogs(fsys partlog.FS, dir string, assigned func(fsm.PartitionID) bool) (paths []string) {
-	highs, _ := readHighWatermarks(dir) // Open logs the error
-	for id, high := range highs {
-		if high == 0 || !assigned(id) {
-			continue
-		}
-		path := filepath.Join(dir, stray.PartitionsDir, stray.PartitionName(id))
-		s, err := partlog.Inspect(fsys, path) // a log with another error cannot be opened, and so cannot lead
-		if errors.Is(err, fs.ErrNotExist) || err == nil && (s.Shortened || s.SizeBytes == 0 && s.EndOffset < high) {
-			paths = append(paths, path)
+// ShortenedLogs returns the names of the logs that lack records below their checkpointed high watermarks, for example
+// because an operator or fsck has removed files. Call it before Open, with all log directories. It reads no records, so
+// it finds only missing and truncated files. It skips the replicas for which assigned returns false: they were removed
+// after the checkpoint.
+func ShortenedLogs(fsys partlog.FS, dirs []string, assigned func(fsm.PartitionID) bool) (names []string) {
+	for _, dir := range dirs {
+		highs, _ := readHighWatermarks(dir) // Open logs the error
+		for id, high := range highs {
+			if name := stray.PartitionName(id); high > 0 && assigned(id) && isShortened(fsys, dirs, name, high) {
+				names = append(names, name)
+			}
 		}
 	}
-	slices.Sort(paths)
-	return paths
+	slices.Sort(names)
+	return names
+}
+
+// isShortened looks in every directory, because an operator may have moved the log.
+func isShortened(fsys partlog.FS, dirs []string, name string, high int64) bool {
+	for _, dir := range dirs {
+		if s, err := partlog.Inspect(fsys, filepath.Join(dir, stray.PartitionsDir, name)); !errors.Is(err, fs.ErrNotExist) {
+			// A log with another error cannot be opened, and so cannot lead.
+			return err == nil && (s.Shortened || s.SizeBytes == 0 && s.EndOffset < high)
+		}
+	}
+	return true
 }
 
 // readHighWatermarks reads the checkpoint. It returns an empty map if the file does not exist.
