@@ -207,7 +207,7 @@ func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
 	}
 	isDown := func(id int32) bool {
 		b, ok := img.Broker(id)
-		return !ok || b.Fenced
+		return !ok || b.Fenced || !b.Online(old.DirectoryOf(id))
 	}
 	return len(old.ISR)+len(old.ELR) > 0 || len(old.LastKnownELR) == 0 || slices.ContainsFunc(old.LastKnownELR, isDown)
 }

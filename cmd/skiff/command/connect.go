@@ -172,7 +172,7 @@ func (f *finder) anyQuorum() (*client.Client, []string, error) {
 		return nil, nil, err
 	}
 	if len(found.controllers) == 0 {
-		return nil, nil, config.Usage("pass --controllers too; SKIFF_CONTROLLERS is not used beside --bootstrap-server", "this command needs the quorum's addresses, but only brokers were specified")
+		return nil, nil, config.Usage("pass --controllers too; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS", "this command needs the quorum's addresses, but only brokers were specified")
 	}
 	c, err := f.dialQuorum(found.controllers)
 	return c, found.controllers, err
