@@ -138,18 +138,23 @@ func (m *Manager) Isolated(id fsm.PartitionID) bool {
 	if err != nil {
 		return false
 	}
-	if m.hangs(p) {
+	if !m.lockUnlessHung(p) {
 		return true
 	}
-	p.mu.Lock()
 	defer p.mu.Unlock()
 	return m.isolated(p)
 }
 
-// hangs reports whether a write to the directory of p has waited for a session timeout. That write may hold p.mu, and
-// then also blocks new metadata. So p counts as isolated, and Metadata requests do not wait for it. There must be a lease.
-func (m *Manager) hangs(p *Partition) bool {
-	return p.dir.writes.Longest() > m.contacts.lease.Load().timeout
+// lockUnlessHung acquires p.mu, or returns false once a write to its directory has waited for a session timeout. A hung
+// append holds that lock, and also blocks new metadata. So p then counts as isolated. There must be a lease.
+func (m *Manager) lockUnlessHung(p *Partition) bool {
+	for !p.mu.TryLock() {
+		if p.dir.writes.Longest() > m.contacts.lease.Load().timeout {
+			return false
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return true
 }
 
 // CutOff reports whether this broker is isolated in every partition in which another replica could replace it, and
@@ -179,11 +184,10 @@ func (m *Manager) checkIsolation() (isolated, connected int64) {
 		return 0, 0
 	}
 	for _, p := range m.openPartitions() {
-		if m.hangs(p) {
+		if !m.lockUnlessHung(p) {
 			isolated++
 			continue
 		}
-		p.mu.Lock()
 		switch successors := m.successors(p); {
 		case len(successors) == 0:
 		case m.contacts.heardAny(successors):

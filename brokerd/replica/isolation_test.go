@@ -17,12 +17,11 @@ func TestAFencedBrokerWithAHungDiskSendsClientsAway(t *testing.T) {
 		defer p.dir.writes.End(p.dir.writes.Begin())
 		time.Sleep(10 * time.Second)
 		s.RenewLease(Heartbeat{Sent: time.Now(), SessionTimeout: 9 * time.Second, Fenced: true, MetadataOffset: 1 << 40})
-		time.Sleep(time.Second)
 		synctest.Wait()
 		p.mu.Lock() // as the hung write does
 		defer p.mu.Unlock()
-		if !s.Isolated(id) || !s.CutOff() {
-			t.Errorf("isolated %t, cut off %t, want both", s.Isolated(id), s.CutOff())
+		if isolated, connected := s.checkIsolation(); !s.Isolated(id) || isolated != 1 || connected != 0 {
+			t.Errorf("isolated: %t; %d isolated and %d connected leaders, want 1 and 0", s.Isolated(id), isolated, connected)
 		}
 	})
 }
