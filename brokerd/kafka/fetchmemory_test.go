@@ -112,6 +112,36 @@ func TestConsumersShareASmallBudget(t *testing.T) {
 	})
 }
 
+func TestFetchesThatWaitForTheirQuotaDoNotBlockOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts, _ := newServerWithLogs(t)
+		ts.setQuota(t, eachClientID, fsm.ConsumerByteRate, 70_000)
+		// fetch gets one batch of 1 MB. A client's second fetch waits for its quota.
+		fetch := func(client byte) time.Duration {
+			conn := wire.NewConn(ts.pipeFrom(client), wire.Options{ClientID: string(rune('A' + client)), Timeout: time.Minute})
+			defer func() { _ = conn.Close() }()
+			begun := time.Now()
+			if _, err := conn.Request(t.Context(), greedyFetch(0)); err != nil {
+				t.Error(err)
+			}
+			return time.Since(begun)
+		}
+		for client := range byte(20) {
+			fetch(client)
+		}
+		time.Sleep(5 * time.Second)
+		var throttled sync.WaitGroup
+		for client := range byte(20) {
+			throttled.Go(func() { fetch(client) })
+		}
+		time.Sleep(2 * time.Second)
+		if held := ts.consumerRecords.inUse(); held > testResponseBudget/2 {
+			t.Errorf("throttled fetches hold %d bytes although others had to wait for memory", held)
+		}
+		throttled.Wait()
+	})
+}
+
 func TestAWaitingFetchHoldsNoRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts, batches := newServerWithLogs(t)

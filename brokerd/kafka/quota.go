@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -133,17 +134,29 @@ func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 func (c *conn) recordFetched(resp *kmsg.FetchResponse) time.Duration {
 	s, quota := c.server, c.usage.byteRate
 	delay, recorded := s.quotas.reserveWithinBurst(quota, float64(recordBytes(resp)), byteThrottleMax)
+	if recorded && delay > 0 {
+		s.countThrottle(quota, delay)
+		recorded = c.holdRecords(delay)
+	}
 	if !recorded {
 		resp.Topics = []kmsg.FetchResponseTopic{}
-	} else if delay > 0 {
-		s.countThrottle(quota, delay)
-		s.pause(delay)
 	}
 	wait := s.quotas.record(quota, 0, byteThrottleMax)
 	if len(resp.Topics) == 0 {
 		return max(wait, time.Millisecond) // clients accept an empty response only with a throttle time
 	}
 	return wait
+}
+
+// holdRecords waits with the records of a response in memory. It returns false early if another fetch needs that memory.
+func (c *conn) holdRecords(delay time.Duration) bool {
+	ctx, cancel := context.WithTimeout(c.server.draining, delay)
+	defer cancel()
+	if c.records.leased == 0 {
+		<-ctx.Done()
+		return true
+	}
+	return !c.records.budget.awaitContention(time.Second, ctx.Done())
 }
 
 // endUsage records the usage of a request. It returns the time for which the connection must pause, and writes it into
