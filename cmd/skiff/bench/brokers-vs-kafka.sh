@@ -125,6 +125,8 @@ measure() { # measure kafka|skiff
 		label=durable flags=(-durable)
 		load skiff 0 producers-1 beside
 		load durable 0 -durable producers-1 beside
+		load skiff-100/s 0 -rate 100 beside
+		load durable-100/s 0 -rate 100 -durable beside
 	fi
 	for phase in "${phases[@]}"; do
 		echo "$1: warming up for $phase" >&2

@@ -37,7 +37,7 @@ var comparisons = []comparison{
 	{"partitions", "resident MB", "kafka", "skiff", ""},
 }
 
-// durableComparisons are the rows of `load compare-durable`. Only the runs with the label durable wait for the disk.
+// durableComparisons are the rows of `load compare-durable`. Only the runs with durable in their label wait for the disk.
 var durableComparisons = []comparison{
 	{"batches-16k", "MB/s", "kafka", "durable", "at least 0.5"},
 	{"producers-48", "records/s", "kafka", "durable", "at least 0.5"},
@@ -45,6 +45,7 @@ var durableComparisons = []comparison{
 	{"batches-256k", "MB/s", "kafka", "durable", "at least 0.8, or 0.8 of the disks' rate"},
 	{"producers-1", "p50 ms", "skiff", "durable", "at most three disk syncs more"},
 	{"beside", "p99 ms", "skiff", "durable", "at most 1.5"},
+	{"beside", "p99 ms", "skiff-100/s", "durable-100/s", "at most 1.5"},
 }
 
 // compare reads the JSON lines of runs, and prints the medians and the ratio of each row. It rejects runs with failed
