@@ -156,3 +156,24 @@ func TestAPartitionWaitsForTheReplicaThatKeptItsPower(t *testing.T) {
 		o.checkNothingIsLost()
 	})
 }
+
+// The killed process is fenced at once and leaves the ISR, while the brokers without power still seem to be alive.
+func TestAPartitionWaitsForAReplicaThatWasFencedBeforeThePowerFailureWasNoticed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t, "2")
+		first, second, complete := replicasOf(o.Cluster)
+		o.produce()
+		o.Isolate(first)
+		o.Isolate(second)
+		o.Crash(complete)
+		o.AwaitISR("t", 0, first.ID, second.ID)
+		o.fail(first, second)
+		o.reboot(first, second)
+		time.Sleep(6 * time.Minute)
+		if leader := o.Partition("t", 0).Leader; leader >= 0 {
+			t.Fatalf("broker %d was elected without broker %d", leader, complete.ID)
+		}
+		o.Start(complete)
+		o.checkNothingIsLost()
+	})
+}

@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -27,7 +29,7 @@ func (e *Env) describeLeaderless(img *fsm.Image, topic *fsm.Topic) []*controller
 		if l == nil {
 			continue
 		}
-		item := &controllerv1.LeaderlessPartition{PartitionId: n, StartingBrokers: l.starting}
+		item := &controllerv1.LeaderlessPartition{PartitionId: n, AwaitedBrokers: slices.Concat(l.starting, l.fencedLate)}
 		for _, r := range l.reported {
 			item.Logs = append(item.Logs, r.held.toProto(r.broker, true))
 		}

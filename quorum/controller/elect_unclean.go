@@ -53,7 +53,11 @@ type liveLogs struct {
 	unreported, unreadable []int32
 	// starting are the replicas whose brokers run, but are not unfenced yet.
 	starting []int32
-	wait     electionWait
+	// fencedLate are the replicas that are down, and whose brokers were fenced after all last in-sync replicas had failed.
+	// A killed process is fenced at once, but a machine without power only after a session timeout. So such a replica has
+	// left the ISR first, although it may be the only one that kept its power.
+	fencedLate []int32
+	wait       electionWait
 }
 
 // liveLogs collects the reports for a partition. It returns nil if an unclean election has no one to choose from.
@@ -74,6 +78,8 @@ func (e *Env) liveLogs(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *liv
 		switch {
 		case e.isStarting(img, broker):
 			l.starting = append(l.starting, broker)
+		case !mayHaveAllRecords(p, broker) && e.isFencedLate(img, broker, p):
+			l.fencedLate = append(l.fencedLate, broker)
 		case !isLive(broker):
 		case !ok:
 			l.unreported = append(l.unreported, broker)
@@ -101,6 +107,12 @@ func (e *Env) liveLogs(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *liv
 func (e *Env) isStarting(img *fsm.Image, id int32) bool {
 	b, ok := img.Broker(id)
 	return ok && b.Fenced && !b.HeldFenced() && !b.InControlledShutdown && e.Liveness.Alive(id, b.Epoch, e.Now)
+}
+
+// isFencedLate reports whether a registered broker belongs to liveLogs.fencedLate of p.
+func (e *Env) isFencedLate(img *fsm.Image, id int32, p fsm.Partition) bool {
+	b, ok := img.Broker(id)
+	return ok && b.Fenced && e.Liveness.fencedAfter(id, p.LastKnownELR)
 }
 
 // awaitsReports reports whether a report that could change the result may still arrive.
@@ -161,9 +173,11 @@ func (l *liveLogs) String() string {
 	return "log end offsets: " + strings.Join(parts, ", ")
 }
 
-// missing returns the last in-sync replicas whose logs are unknown.
+// missing returns the last in-sync replicas whose logs are unknown, including those that were fenced late.
 func (l *liveLogs) missing() []int32 {
-	return slices.DeleteFunc(slices.Clone(l.p.Replicas), func(id int32) bool { return !mayHaveAllRecords(l.p, id) || l.hasReported(id) })
+	return slices.DeleteFunc(slices.Clone(l.p.Replicas), func(id int32) bool {
+		return !slices.Contains(l.fencedLate, id) && (!mayHaveAllRecords(l.p, id) || l.hasReported(id))
+	})
 }
 
 // recoveryIn returns the time until unclean recovery elects a leader. It returns false if the partition waits

@@ -36,6 +36,9 @@ type Liveness struct {
 	brokers map[int32]contact
 	// fencings holds the metadata offset of each broker's last fencing, for [RefuseLate].
 	fencings map[int32]int64
+	// applied holds the metadata offset in each broker's last heartbeat, also after its session has ended. appliedBefore
+	// holds that value from before the broker's last restart. See [Liveness.fencedAfter].
+	applied, appliedBefore map[int32]int64
 	// takeovers and refused record conflicts over broker ids; see registration_conflicts.go.
 	takeovers map[int32]takeover
 	refused   map[int32]refusedRegistration
@@ -60,6 +63,7 @@ type contact struct {
 func NewLiveness(sessionTimeout time.Duration) *Liveness {
 	return &Liveness{
 		sessionTimeout: sessionTimeout, brokers: map[int32]contact{}, fencings: map[int32]int64{},
+		applied: map[int32]int64{}, appliedBefore: map[int32]int64{},
 		takeovers: map[int32]takeover{}, refused: map[int32]refusedRegistration{},
 	}
 }
@@ -71,6 +75,7 @@ func (l *Liveness) SessionTimeout() time.Duration { return l.sessionTimeout }
 func (l *Liveness) Clone() *Liveness {
 	c := *l
 	c.brokers, c.fencings = maps.Clone(l.brokers), maps.Clone(l.fencings)
+	c.applied, c.appliedBefore = maps.Clone(l.applied), maps.Clone(l.appliedBefore)
 	c.takeovers, c.refused = maps.Clone(l.takeovers), maps.Clone(l.refused)
 	return &c
 }
@@ -91,6 +96,9 @@ func (l *Liveness) Touch(id int32, brokerEpoch, metadataOffset int64, now time.T
 	c.last, c.granted, c.closed = now, false, false
 	c.metadataOffset = max(c.metadataOffset, metadataOffset)
 	l.brokers[id] = c
+	if c.metadataOffset != unknownOffset {
+		l.applied[id] = c.metadataOffset
+	}
 }
 
 // NoteFencings records the metadata offsets at which a batch fences brokers. before is the image before the batch.
@@ -108,6 +116,17 @@ func (l *Liveness) lastFencing(id int32) int64 {
 		return at
 	}
 	return unknownOffset
+}
+
+// fencedAfter reports whether a broker was fenced after the last heartbeats that the restarted brokers sent before their
+// restarts. It returns false if this controller has not seen those heartbeats.
+func (l *Liveness) fencedAfter(id int32, restarted []int32) bool {
+	for _, other := range restarted {
+		if offset, ok := l.appliedBefore[other]; !ok || offset >= l.lastFencing(id) {
+			return false
+		}
+	}
+	return len(restarted) > 0
 }
 
 // Closed records that a broker's last connection closed without a goodbye.
@@ -165,6 +184,8 @@ func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
 	l.since = now
 	clear(l.brokers)
 	clear(l.fencings)
+	clear(l.applied)
+	clear(l.appliedBefore)
 	clear(l.takeovers)
 	clear(l.refused)
 	for b := range img.Brokers() {

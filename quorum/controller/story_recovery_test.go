@@ -253,7 +253,7 @@ func (w *world) cmdDiagnose(d *datadriven.TestData) string {
 			for _, log := range p.GetLogs() {
 				text += ", " + reportText(log)
 			}
-			text += when(len(p.GetStartingBrokers()) > 0, fmt.Sprint(", starting ", p.GetStartingBrokers()))
+			text += when(len(p.GetAwaitedBrokers()) > 0, fmt.Sprint(", awaits ", p.GetAwaitedBrokers()))
 			text += when(p.ElectionInMs != nil, fmt.Sprintf(", election in %d ms", p.GetElectionInMs())) + "\n"
 		}
 		return text

@@ -25,7 +25,7 @@ func PendingElection(f Facts, name string, number int32, p fsm.Partition) Electi
 	var el Election
 	live, available := f.leaderless(number), alive(f.Image, p)
 	for _, id := range p.Replicas {
-		needed := slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR, live.GetStartingBrokers()), id)
+		needed := slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR, live.GetAwaitedBrokers()), id)
 		if needed && !slices.Contains(available, id) {
 			el.Brokers = append(el.Brokers, id)
 		}

@@ -5061,10 +5061,11 @@ type LeaderlessPartition struct {
 	// election_in_ms is the time until the controller stops waiting and elects the longest log. It is absent if only an
 	// operator can start that election.
 	ElectionInMs *int64 `protobuf:"varint,3,opt,name=election_in_ms,json=electionInMs,proto3,oneof" json:"election_in_ms,omitempty"`
-	// starting_brokers have a replica and have not finished their startup. The election waits for their logs.
-	StartingBrokers []int32 `protobuf:"varint,4,rep,packed,name=starting_brokers,json=startingBrokers,proto3" json:"starting_brokers,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// awaited_brokers are still starting, or were fenced after the last in-sync replicas had failed. The election waits for
+	// their logs too.
+	AwaitedBrokers []int32 `protobuf:"varint,4,rep,packed,name=awaited_brokers,json=awaitedBrokers,proto3" json:"awaited_brokers,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LeaderlessPartition) Reset() {
@@ -5118,9 +5119,9 @@ func (x *LeaderlessPartition) GetElectionInMs() int64 {
 	return 0
 }
 
-func (x *LeaderlessPartition) GetStartingBrokers() []int32 {
+func (x *LeaderlessPartition) GetAwaitedBrokers() []int32 {
 	if x != nil {
-		return x.StartingBrokers
+		return x.AwaitedBrokers
 	}
 	return nil
 }
@@ -5502,12 +5503,12 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"leaderless\x18\x01 \x03(\v2\".controller.v1.LeaderlessPartitionR\n" +
 	"leaderless\x121\n" +
 	"\x14refused_registration\x18\x02 \x01(\tR\x13refusedRegistration\x12\"\n" +
-	"\rrefused_at_ms\x18\x03 \x01(\x03R\vrefusedAtMs\"\xd3\x01\n" +
+	"\rrefused_at_ms\x18\x03 \x01(\x03R\vrefusedAtMs\"\xd1\x01\n" +
 	"\x13LeaderlessPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x05R\vpartitionId\x120\n" +
 	"\x04logs\x18\x02 \x03(\v2\x1c.controller.v1.ReplicaReportR\x04logs\x12)\n" +
-	"\x0eelection_in_ms\x18\x03 \x01(\x03H\x00R\felectionInMs\x88\x01\x01\x12)\n" +
-	"\x10starting_brokers\x18\x04 \x03(\x05R\x0fstartingBrokersB\x11\n" +
+	"\x0eelection_in_ms\x18\x03 \x01(\x03H\x00R\felectionInMs\x88\x01\x01\x12'\n" +
+	"\x0fawaited_brokers\x18\x04 \x03(\x05R\x0eawaitedBrokersB\x11\n" +
 	"\x0f_election_in_ms*e\n" +
 	"\fElectionType\x12\x1d\n" +
 	"\x19ELECTION_TYPE_UNSPECIFIED\x10\x00\x12\x1b\n" +
