@@ -13,6 +13,10 @@ const (
 	// roundWaitMax is how long the next round waits for the last syncs of a round. One log with much unflushed data must
 	// not delay the others for longer.
 	roundWaitMax = 20 * time.Millisecond
+	// restShare and restMax set the pause after a round of more than flushersMax logs: a third of its duration. The
+	// fetches and requests that the round has released then join the next round, instead of needing one more.
+	restShare = 3
+	restMax   = 100 * time.Millisecond
 )
 
 // committer flushes the logs of one directory in rounds (ADR 0008). A round takes all logs that have asked for a flush.
@@ -55,12 +59,16 @@ func (c *committer) add(p *Partition) {
 // run flushes logs until the queue is empty.
 func (c *committer) run() {
 	for round := c.next(); len(round) > 0; round = c.next() {
+		begun := time.Now()
 		if len(round) > 1 {
 			for _, p := range round {
 				p.startFlush()
 			}
 		}
 		c.flushAll(round)
+		if len(round) > flushersMax {
+			time.Sleep(min(time.Since(begun)/restShare, restMax))
+		}
 	}
 }
 

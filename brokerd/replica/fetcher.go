@@ -36,6 +36,9 @@ const (
 	// flushPoll.
 	flushWaitMax = 100 * time.Millisecond
 	flushPoll    = 10 * time.Millisecond
+	// flushWaitOneDirMax replaces flushWaitMax if the broker has one directory. All partitions then wait for the same
+	// round of the committer, and an early fetch only makes the rounds less efficient.
+	flushWaitOneDirMax = time.Second
 )
 
 // errInterrupted is returned when a fetch was cancelled because partitions were added. Otherwise the new partitions
@@ -167,7 +170,11 @@ func (f *fetcher) awaitFlushes(ctx context.Context) {
 	if len(f.flushes) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, flushWaitMax)
+	limit := flushWaitMax
+	if len(f.m.dirs) == 1 {
+		limit = flushWaitOneDirMax
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	f.m.awaitFlushes(ctx, f.flushes)
 	f.flushes = f.flushes[:0]
