@@ -3,10 +3,10 @@
 # replicas. Usage: brokers-vs-kafka.sh [ROUNDS]. Each round starts both clusters on empty disks, one after the other, and
 # the order alternates. It prints every run, then the medians and their ratios.
 #
-# Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about six minutes.
+# Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about six minutes, or twelve with DURABLE=1.
 #
 #   DURABLE=1        compare Skiff with flush.messages=1 to Kafka without it. As root, each broker gets its own XFS
-#   SHORT=1          shorter warm-up and runs: a round takes less than five minutes
+#   SHORT=1          shorter warm-up and runs: a round takes about half as long
 #   WARM_SECONDS=90  load on Kafka before measuring, so that the JVM compiles its code; Skiff gets a third of it
 #   RUN_SECONDS=5    maximum duration of one run
 #   RUN_MB=600       maximum megabytes that one run produces
@@ -17,10 +17,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 rounds=${1:-2} port=${PORT:-29192}
-# Each phase has its own warm-up. The topic of 1,000 partitions comes last, because even idle it slows down every fetch
-# of Kafka's followers.
+# Each phase starts new clusters, because a load slows down the next one. Even idle, a topic of 1,000 partitions delays
+# every fetch of Kafka's followers. And large batches leave the page cache full.
 phases=('produce consume latency partitions') table=compare
-if [[ -n ${DURABLE:-} ]]; then phases=('batches-16k producers-48 batches-256k' partitions-1k) table=compare-durable; fi
+if [[ -n ${DURABLE:-} ]]; then phases=('batches-16k producers-48' batches-256k partitions-1k) table=compare-durable; fi
 if [[ -n ${SHORT:-} ]]; then : "${WARM_SECONDS:=45}" "${RUN_SECONDS:=3}" "${RUN_MB:=400}" "${RUNS:=2}"; fi
 work=$(mktemp -d)
 bin=${BIN:-$work/bin} libs=${KAFKA_LIBS:-$work/libs}
@@ -115,24 +115,21 @@ load() { # load LABEL WARM_SECONDS ARGUMENT...
 		-rounds "${RUNS:-3}" "${@:3}" | tee -a "$work/results" || fail "the workloads failed on $1"
 }
 
-measure() { # measure kafka|skiff
-	local warm=${WARM_SECONDS:-90}
+measure() { # measure kafka|skiff PHASE
+	local warm=${WARM_SECONDS:-90} label=$1 flags=() workloads
 	[[ $1 == kafka ]] || warm=$((warm / 3))
+	read -ra workloads <<<"$2"
 	mkdir "$work/data"
 	"start_$1"
-	local label=$1 flags=() phase workloads
-	if [[ $1 == skiff && -n ${DURABLE:-} ]]; then
-		label=durable flags=(-durable)
+	if [[ $1 == skiff && -n ${DURABLE:-} ]]; then label=durable flags=(-durable); fi
+	if [[ $label == durable && $2 == batches-16k* ]]; then
 		load skiff 0 producers-1 beside
 		load durable 0 -durable producers-1 beside
 		load skiff-100/s 0 -rate 100 beside
 		load durable-100/s 0 -rate 100 -durable beside
 	fi
-	for phase in "${phases[@]}"; do
-		echo "$1: warming up for $phase" >&2
-		read -ra workloads <<<"$phase"
-		load "$label" "$warm" "${flags[@]}" "${workloads[@]}"
-	done
+	echo "$1: warming up for $2" >&2
+	load "$label" "$warm" "${flags[@]}" "${workloads[@]}"
 	stop_cluster
 }
 
@@ -142,7 +139,11 @@ measure() { # measure kafka|skiff
 echo "$(basename "$libs"/kafka_2.*.jar .jar), Skiff $(git describe --tags --always --dirty), $(nproc) cores," \
 	"load average $(cut -d' ' -f1-3 /proc/loadavg)"
 for ((round = 0; round < rounds; round++)); do
-	if ((round % 2 == 0)); then measure kafka; measure skiff; else measure skiff; measure kafka; fi
+	order=(kafka skiff)
+	if ((round % 2)); then order=(skiff kafka); fi
+	for phase in "${phases[@]}"; do
+		for product in "${order[@]}"; do measure "$product" "$phase"; done
+	done
 done
 "$bin/load" "$table" <"$work/results"
 [[ -z ${DURABLE:-} ]] || cat "$work/disks"
