@@ -39,7 +39,7 @@ func (p *Pending) End(began time.Time) {
 	p.began = slices.Delete(p.began, i, i+1)
 }
 
-// Longest returns for how long the oldest operation has been waiting, or 0 if there is none.
+// Longest returns for how long the oldest operation has been waiting, or 0 if nothing waits.
 func (p *Pending) Longest() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 )
 
 // waitingPartition describes one partition that has available replicas, but waits for a broker that may have more
-// records. It returns nil if there is none.
+// records. It returns nil if no partition does.
 //
 // The cause includes the command that gives up, because the report prints the next step only for its first problem.
 func waitingPartition(ctx context.Context, c *client.Client, img *fsm.Image) *problem {
