@@ -1,7 +1,7 @@
 version: "2"
 
 run:
-  timeout: 15m
+  timeout: 30m # CI runs the linter at the lowest priority, beside the tests
   allow-parallel-runners: true # a test also runs the linter, possibly at the same time
 
 linters:
