@@ -43,6 +43,9 @@ PROCESS_TESTS := /cmd/(skiff|localcluster|test/(harness|conformance|crash|restor
 SIMULATOR := /cmd/sim$$
 # `make test` must stay under 15 minutes on two cores. So the longer suites have their own targets, and their own steps in CI.
 FAULT_TESTS := ./cmd/sim ./cmd/test/crash ./cmd/test/mutants ./cmd/test/torture
+# The race detector would check only this package's clients and checkers, because the nodes are separate processes. It
+# makes the package three times slower.
+TORTURE_TESTS := ./cmd/test/torture
 OPERATIONS_TESTS := ./cmd/test/operations
 SECURITY_TESTS := ./cmd/test/security
 # The race detector's runtime waits for a second at the end of every process, and some tests start many.
@@ -116,7 +119,8 @@ test: ## run all tests except those of the next three targets, under the race de
 
 .PHONY: test-faults
 test-faults: ## run the tests of the simulator, and short crash, mutation and torture runs
-	@$(MAKE) --no-print-directory test PKG='$(FAULT_TESTS)'
+	@$(MAKE) --no-print-directory test PKG='$(filter-out $(TORTURE_TESTS),$(FAULT_TESTS))'
+	@CGO_ENABLED=0 go test -tags '$(TAGS)' -shuffle=on -timeout $(TIMEOUT) -run '$(RUN)' $(TORTURE_TESTS)
 
 .PHONY: test-operations
 test-operations: ## replace, move, recover and upgrade the quorum nodes of real clusters
