@@ -36,7 +36,7 @@ linters:
           allow:
             - $gostd
             - github.com/skiffmq/skiff/proto/metadata
-            - github.com/skiffmq/skiff/fsm/invariants
+            - github.com/skiffmq/skiff/internal/invariants
             - github.com/benbjohnson/immutable
             - github.com/zeebo/xxh3
             - google.golang.org/protobuf
@@ -59,7 +59,7 @@ linters:
             - github.com/skiffmq/skiff/brokerd/partlog
             - golang.org/x/sys/unix # for syncfs(2), which package syscall lacks
             - github.com/skiffmq/skiff/brokerd/recordbatch
-            - github.com/skiffmq/skiff/fsm/invariants
+            - github.com/skiffmq/skiff/internal/invariants
         groups:
           list-mode: strict
           files: ["**/brokerd/group/state/**", "!$test"]

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // The boot mark distinguishes a killed process from a power failure (docs/formats/broker-meta.md). A killed process

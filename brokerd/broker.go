@@ -24,12 +24,12 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/privatefiles"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/privatefiles"
+	"github.com/skiffmq/skiff/internal/wire"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/access"
 )
 
 // Broker is one broker of a cluster.

@@ -2,8 +2,8 @@ package brokerd
 
 import (
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // applyDenials makes all ports and outgoing connections refuse the certificates that an image denies.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
-	"github.com/skiffmq/skiff/privatefiles"
+	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/privatefiles"
 )
 
 // The identity file and the clean-stop marker of a log directory (docs/formats/broker-meta.md).

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // The log-dirs file lists the directories of the previous process (docs/formats/broker-meta.md). It only serves to

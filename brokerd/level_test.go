@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 func TestRaisedLevelChangesTheFileVersionAndKeepsTheBootMark(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/privatefiles"
+	"github.com/skiffmq/skiff/internal/privatefiles"
 )
 
 // lockFile keeps two brokers from writing to the same directory. The controller cannot prevent that: it sees the same

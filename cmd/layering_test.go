@@ -20,23 +20,24 @@ var layers = []string{
 	"proto/controller/v1",
 	"proto/quorum/v1",
 	"proto",
-	"fsm/invariants",
-	"connlimit",
-	"freeport",
-	"loglimit",
-	"privatefiles",
-	"security/principal",
-	"security/tlsfiles",
-	"security/pki",
-	"security/pki/pkitest",
-	"fsm/disk",
+	"internal/invariants",
+	"internal/connlimit",
+	"internal/freeport",
+	"internal/loglimit",
+	"internal/privatefiles",
+	"internal/principal",
+	"internal/tlsfiles",
+	"internal/pki",
+	"internal/pki/pkitest",
+	"internal/disk",
+	"internal/exit",
+	"internal/wire",
+
 	"fsm",
 	"fsm/leveltest",
 	"fsm/topicconfig",
 	"fsm/authorizer",
-	"security/access",
-	"security/sasl",
-	"kafka/wire",
+	"fsm/access",
 
 	"quorum/membership",
 	"quorum/controller",
@@ -46,18 +47,18 @@ var layers = []string{
 	"quorum/rpc",
 	"quorum/rpc/rpctest",
 	"quorum/client",
-	"kafka/quorumapi",
+	"quorum/client/quorumapi",
 	"quorum/kafkaport",
 	"quorum/transport",
 	"quorum/recovery",
 	"quorum/bootstrap",
 	"quorum/archive",
-	"quorum/exit",
 	"quorum/raftstore",
 	"quorum/identity",
 	"quorum",
 	"quorum/quorumtest",
 
+	"brokerd/sasl",
 	"brokerd/recordbatch",
 	"brokerd/partlog",
 	"brokerd/partlog/partlogtest",
@@ -182,15 +183,17 @@ func forbiddenImport(pkg, imported string, inTest bool) string {
 	switch {
 	case strings.HasPrefix(imported, "github.com/hashicorp/raft") && !slices.Contains(raftMayBeIn, pkg):
 		return "only the quorum may use Raft"
+	case under(pkg, "internal") && slices.Contains(layers, imported) && !under(imported, "internal"):
+		return "internal imports no other folder of Skiff"
 	case under(pkg, "quorum") && under(imported, "brokerd"):
 		return "the quorum never calls a broker"
 	case under(imported, "cmd") && !under(pkg, "cmd") && pkg != "skifftest":
 		return "only commands and skifftest may import cmd"
 	case inTest:
 		return ""
-	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" && under(imported, "quorum") && imported != "quorum/client":
+	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" && under(imported, "quorum") && !under(imported, "quorum/client"):
 		return "brokers may use only quorum/client"
-	case pkg == "fsm" && imported == "fsm/disk":
+	case pkg == "fsm" && imported == "internal/disk":
 		return "the fold does no I/O"
 	case under(imported, "cmd/test") && !under(pkg, "cmd/test"):
 		return "product code may not import a test suite"
@@ -213,9 +216,10 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 	for pkg, imported := range map[string]string{
 		"brokerd/kafka": "github.com/hashicorp/raft",
 		"quorum/feed":   "brokerd/partlog",
+		"internal/wire": "proto/metadata/v1",
 		"quorum":        "cmd/config",
 		"brokerd":       "quorum/controller",
-		"fsm":           "fsm/disk",
+		"fsm":           "internal/disk",
 		"cmd/skiff":     "cmd/test/records",
 	} {
 		if forbiddenImport(pkg, imported, false) == "" {
@@ -236,7 +240,7 @@ func TestEveryPackageIsDescribed(t *testing.T) {
 }
 
 func TestPackageNamesAreSpecific(t *testing.T) {
-	vague := []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared", "internal", "pkg"}
+	vague := []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared", "pkg"}
 	for _, p := range listPackages(t) {
 		for part := range strings.SplitSeq(p.layer(), "/") {
 			if slices.Contains(vague, part) {

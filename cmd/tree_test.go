@@ -25,7 +25,7 @@ var topLevel = []string{
 	".ci", ".gitignore", ".golangci.yml",
 	"ARCHITECTURE.md", "CHANGELOG.md", "HACKING.md", "LICENSE", "Makefile", "README.md", "SECURITY.md",
 	"buf.yaml", "go.mod", "go.sum",
-	"brokerd", "cmd", "connlimit", "docs", "freeport", "fsm", "kafka", "loglimit", "packaging", "privatefiles", "proto", "quorum", "security", "skifftest",
+	"brokerd", "cmd", "docs", "fsm", "internal", "packaging", "proto", "quorum", "skifftest",
 }
 
 // source is a parsed Go file.
@@ -118,7 +118,7 @@ func TestTopOfTheTreeHasNoNewFiles(t *testing.T) {
 
 var (
 	documentedTest = regexp.MustCompile(`\bTest[A-Z]\w+`)
-	documentedFile = regexp.MustCompile("`((?:brokerd|cmd|fsm|kafka|packaging|proto|quorum|skifftest)/[\\w/.-]+\\.(?:go|txt|proto|sh))`")
+	documentedFile = regexp.MustCompile("`((?:brokerd|cmd|fsm|internal|packaging|proto|quorum|skifftest|test)/[\\w/.-]+\\.(?:go|txt|proto|sh))`")
 	relativeLink   = regexp.MustCompile(`\]\(([\w./-]+)[#)]`)
 )
 

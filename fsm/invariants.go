@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // maxSampledObjects is the size of the largest image that assertSampled checks. A larger one would delay a single entry

@@ -3,7 +3,7 @@ package fsm
 import (
 	"testing"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 func TestAssertionsFireOnAWrongResult(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/internal/principal"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/recovery"
 	"github.com/skiffmq/skiff/quorum/rpc"
-	"github.com/skiffmq/skiff/security/principal"
 )
 
 // Limits of the brokers' reports (I20).

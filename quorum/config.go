@@ -9,7 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -18,8 +20,6 @@ import (
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Fixed Raft settings.

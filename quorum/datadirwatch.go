@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/skiffmq/skiff/fsm/disk"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 const dataDirCheckInterval = time.Second

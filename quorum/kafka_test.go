@@ -12,13 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/kafka/quorumapi"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/wire"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/client/quorumapi"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/pki"
 )
 
 // kafkaClient sends the requests of kafka-metadata-quorum.sh to one quorum node.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum"
-	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )

@@ -3,7 +3,7 @@ package quorum
 import (
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
 )
 
 // libraryLogger returns a logger for hashicorp's libraries. It lowers INFO to DEBUG and rate-limits warnings and

@@ -9,11 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/archive"
 	"github.com/skiffmq/skiff/quorum/transport"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Status is a node's state and its view of the quorum.

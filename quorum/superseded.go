@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"

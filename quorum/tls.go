@@ -3,8 +3,8 @@ package quorum
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // describeTLS adds the state of the quorum port's TLS to a Status response.

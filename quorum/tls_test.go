@@ -20,6 +20,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum"
@@ -27,11 +32,6 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 	"github.com/skiffmq/skiff/quorum/transport"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // tlsQuorum is a quorum with mutual TLS. Its super user is the client "admin".

@@ -3,7 +3,7 @@ package group
 import (
 	"sync"
 
-	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
 )
 
 const (

@@ -2,7 +2,7 @@ package group
 
 import (
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // assertCommitted checks that the high watermark has passed an append whose offsets are about to become visible. If

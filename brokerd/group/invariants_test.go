@@ -5,7 +5,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // highWatermark10 is a partition with the high watermark 10.

@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // Fetch, key 1, versions 4 to 17: reads records, for consumers and for followers.

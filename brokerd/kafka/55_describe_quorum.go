@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/kafka/quorumapi"
+	"github.com/skiffmq/skiff/quorum/client/quorumapi"
 )
 
 // DescribeQuorum, key 55, versions 0 to 2: describes the metadata quorum; see [quorumapi.DescribeQuorum].

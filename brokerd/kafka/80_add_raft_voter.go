@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/kafka/quorumapi"
+	"github.com/skiffmq/skiff/quorum/client/quorumapi"
 )
 
 // AddRaftVoter, key 80, version 0: adds an empty quorum node as a voter; see [quorumapi.Voters.Add].

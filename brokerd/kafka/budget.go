@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // budget limits the memory for requests or responses, in total and per client address (I20).

@@ -11,10 +11,10 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
-	"github.com/skiffmq/skiff/kafka/quorumapi"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/quorum/client/quorumapi"
 )
 
 // Config holds the settings and dependencies of a Server. All dependencies are required.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/invariants"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // servedConnections opens n connections one after another, and returns how many got a response. They stay open.

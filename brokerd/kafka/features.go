@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/quorumapi"
+	"github.com/skiffmq/skiff/quorum/client/quorumapi"
 )
 
 // protocolVersion is the Kafka release reported as inter.broker.protocol.version. It must match

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // fetchSessionID is the id of every fetch session. A session belongs to one connection, so the id need not be unique.

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 const (

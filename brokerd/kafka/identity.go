@@ -5,12 +5,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skiffmq/skiff/connlimit"
+	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/sasl"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/connlimit"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // anonymous is Kafka's principal for an unauthenticated connection.

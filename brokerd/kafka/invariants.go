@@ -3,7 +3,7 @@ package kafka
 import (
 	"net/netip"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // assertInOrder checks that req is the oldest request of the connection that has not been handled, and counts it.

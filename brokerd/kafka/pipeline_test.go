@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 func idempotentProduce(t *testing.T, acks int16, sequence int) *kmsg.ProduceRequest {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // write sends the response to req. Once it is encoded, it counts in unsentResponses and no longer in the request's budget,

@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/sasl"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/security/sasl"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // saslSession is the state of a connection on a SASL listener. Until the session is open, only the requests in the

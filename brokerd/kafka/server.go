@@ -12,11 +12,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
 
-	"github.com/skiffmq/skiff/connlimit"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/loglimit"
-	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/connlimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // ErrServerClosed is returned by [Server.Serve] after [Server.Shutdown].

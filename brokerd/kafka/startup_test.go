@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // Before the broker is unfenced, its image says that it leads foo and that bar does not exist. Both may be stale.

@@ -20,10 +20,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // tlsServer is broker 1 with TLS on the follower listener INSIDE and on OUTSIDE. Client certificates are optional.

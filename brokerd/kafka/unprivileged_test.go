@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/sasl"
+	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 func TestTaggedFieldsBeforeTheLoginAreBounded(t *testing.T) {

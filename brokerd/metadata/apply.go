@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 

@@ -2,7 +2,7 @@ package metadata
 
 import (
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // assertMonotonic checks that subscribers never see an image that is older than the previous one.

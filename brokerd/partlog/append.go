@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // Append appends one record batch on the leader. It writes the base offset, the leader epoch and optionally the append

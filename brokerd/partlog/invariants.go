@@ -2,7 +2,7 @@ package partlog
 
 import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // assertAppend checks that the batches continue the log. l.writer must be held.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // Open opens the log in dir, or creates it. If the log was not closed cleanly, Open verifies the batches after the

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // SetStartOffset durably advances the log start offset, as DeleteRecords requires (KIP-107). It does nothing if offset

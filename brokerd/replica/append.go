@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // Append appends one record batch to a partition that this broker leads. It writes the offset and the leader epoch into

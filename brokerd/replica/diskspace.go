@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // Each log directory keeps a reserve of free space, and gives it up in steps (ADR 0086):

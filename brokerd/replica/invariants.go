@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/skiffmq/skiff/fsm/invariants"
+import "github.com/skiffmq/skiff/internal/invariants"
 
 // assertLeader checks the leader's state after an attempt to advance the high watermark from oldHigh. Every append and
 // every ISR change ends with such an attempt. p.mu must be held.

@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // leaderAtOffset10 returns the leader of an empty log that starts at offset 10. Broker 2 is in sync, and broker 3 is not.

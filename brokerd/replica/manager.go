@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 

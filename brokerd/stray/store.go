@@ -15,7 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // Stray is a replica in stray/.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 const (

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/skiffmq/skiff/security/access"
+import "github.com/skiffmq/skiff/fsm/access"
 
 // standardAuthorizer is the class whose rules Skiff implements.
 const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"

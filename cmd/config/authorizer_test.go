@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/fsm/access"
 )
 
 func TestAuthorizerSettings(t *testing.T) {

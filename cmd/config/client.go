@@ -8,8 +8,8 @@ import (
 
 	kgosasl "github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/skiffmq/skiff/security/sasl"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // Client holds the security settings of the command-line tool. The zero value connects in plaintext.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
 )
 
 func TestClientFileNeverFallsBackToPlaintext(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"crypto/tls"
 	"strings"
 
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // controllerListener returns the name of the quorum's listener.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/security/sasl"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // ListenerSecurity holds the TLS and SASL settings of a broker's listener.

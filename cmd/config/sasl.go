@@ -9,8 +9,8 @@ import (
 
 	kgosasl "github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/skiffmq/skiff/security/sasl"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 const jaasKey = "sasl.jaas.config"

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 var (

@@ -15,10 +15,10 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // AdminAccess is a [config.AdminAccess] with its certificates loaded. The zero value admits every client.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // padded adds size bytes to a certificate.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/skiffmq/skiff/connlimit"
+	"github.com/skiffmq/skiff/internal/connlimit"
 )
 
 // waitingMax limits the connections that are idle or slow. Probes and scrapes need only a few.

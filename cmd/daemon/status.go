@@ -2,7 +2,7 @@ package daemon
 
 import (
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // Status is the body of /status. Either QuorumStatus or BrokerStatus is set.

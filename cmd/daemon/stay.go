@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // Stay implements refusal.stay. Kubernetes restarts a container after every exit code, so exit code 78 would become a

@@ -17,7 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // Container supervises the processes of one container (ADR 0054). Unlike [Run] it never restarts a child: when one exits, the

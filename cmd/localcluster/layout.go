@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // Roles of a node.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/freeport"
+	"github.com/skiffmq/skiff/internal/freeport"
 )
 
 func TestPortsFollowFromTheBase(t *testing.T) {

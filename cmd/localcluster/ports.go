@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/freeport"
+	"github.com/skiffmq/skiff/internal/freeport"
 )
 
 // ports returns the fields that hold the node's ports.

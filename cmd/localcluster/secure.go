@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 // tlsPortOffset puts a broker's listener for client certificates on 9094.

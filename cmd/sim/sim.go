@@ -9,8 +9,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/invariants"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/controller"
 )

@@ -8,5 +8,5 @@
 //     Denying an operation denies no other.
 //  4. One matching Deny wins over every Allow.
 //
-// Super users, the default for resources without ACLs and the audit log are in package security/access.
+// Super users, the default for resources without ACLs and the audit log are in package fsm/access.
 package authorizer

@@ -1,6 +1,6 @@
 package active
 
-import "github.com/skiffmq/skiff/fsm/invariants"
+import "github.com/skiffmq/skiff/internal/invariants"
 
 // assertStep checks the state and the effects at the end of a step.
 func (c *Core) assertStep() {

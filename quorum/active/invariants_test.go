@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 func TestAssertionsFire(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // retain deletes the lineage's files that exceed the count or age limit. The newest readable file is always kept, so a

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // Only the owner may read the archive, because snapshots contain all topics, addresses and credentials.

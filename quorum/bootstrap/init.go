@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Voter is a member of the new quorum.

@@ -3,7 +3,7 @@ package bootstrap
 import (
 	"crypto/x509"
 
-	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/fsm/access"
 )
 
 // refuseDeniedVoters refuses a voter whose certificate the restored metadata denies. The other voters and the brokers would

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/loglimit"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // Keys of the gRPC metadata. They must match those in package rpc, which brokers may not import.

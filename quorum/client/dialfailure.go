@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // TLS alerts (RFC 8446, section 6).

@@ -9,7 +9,7 @@ import (
 	"sort"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
-	"github.com/skiffmq/skiff/privatefiles"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/privatefiles"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // The key file holds an Ed25519 seed. It is separate from the meta file, because older builds refuse unknown fields.

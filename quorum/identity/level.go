@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Level returns the least level of skiff.version that a build must support to open the directory.

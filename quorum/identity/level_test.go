@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestDirectoryOfANewerLevelIsRefused(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )

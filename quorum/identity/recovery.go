@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 

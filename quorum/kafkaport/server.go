@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/quorumapi"
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/wire"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client/quorumapi"
 )
 
 const (

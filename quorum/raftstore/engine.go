@@ -18,7 +18,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Kind selects the library that stores Raft's log, term and vote.

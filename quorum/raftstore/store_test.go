@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // crashingEngine simulates a power cut after a number of writes.

@@ -6,9 +6,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/controller"
-	"github.com/skiffmq/skiff/security/principal"
 )
 
 // adminService implements AdminService of admin.proto: requests of operators, and client requests that brokers forward.

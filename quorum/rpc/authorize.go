@@ -18,12 +18,12 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // connection is the peer address of a call that came through a transport.Mux, which has done the TLS handshake.

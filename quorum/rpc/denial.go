@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/controller"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/principal"
 )
 
 func (s *securityService) DenyCertificate(ctx context.Context, req *controllerv1.DenyCertificateRequest) (*controllerv1.DenyCertificateResponse, error) {

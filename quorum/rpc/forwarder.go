@@ -9,9 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/principal"
 )
 
 // checkForwarder makes sure that a request with a broker's rights names the broker of the certificate. The decision then

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 

@@ -9,12 +9,12 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
-	"github.com/skiffmq/skiff/security/principal"
 )
 
 // Limits of the gRPC server (I20).

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"

@@ -11,10 +11,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/skiffmq/skiff/connlimit"
-	"github.com/skiffmq/skiff/loglimit"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/connlimit"
+	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 func TestBrokerWithAnExpiredCertificateIsNotReady(t *testing.T) {

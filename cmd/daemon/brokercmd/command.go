@@ -20,10 +20,10 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
-	"github.com/skiffmq/skiff/privatefiles"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/privatefiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // Command returns the command brokerd. Its errors carry exit codes.

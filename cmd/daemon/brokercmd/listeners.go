@@ -5,11 +5,11 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/kafka"
+	"github.com/skiffmq/skiff/brokerd/sasl"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/sasl"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // secureListeners adds TLS and SASL to the listeners of out, and TLS to its connections to the quorum.

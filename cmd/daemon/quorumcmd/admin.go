@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // admin connects the admin server to the node.

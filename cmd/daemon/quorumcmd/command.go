@@ -18,13 +18,13 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
-	"github.com/skiffmq/skiff/privatefiles"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/privatefiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/controller"
-	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Command returns the command quorumd. Its errors carry exit codes.

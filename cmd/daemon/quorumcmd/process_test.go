@@ -21,7 +21,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
-	"github.com/skiffmq/skiff/freeport"
+	"github.com/skiffmq/skiff/internal/freeport"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/transport"
 )

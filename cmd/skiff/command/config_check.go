@@ -9,7 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 func checkCommand(role config.Role) *cobra.Command {

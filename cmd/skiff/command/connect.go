@@ -22,10 +22,10 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // finder holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:

@@ -12,8 +12,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Every connection of the tool gets its TLS and SASL settings from this file. TestCommandsDialInOnePlace checks that.

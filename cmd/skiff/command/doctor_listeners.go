@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/principal"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/access"
-	"github.com/skiffmq/skiff/security/principal"
 )
 
 // certificateProblem returns a problem if this command rejects the certificate of the listener that it would use.

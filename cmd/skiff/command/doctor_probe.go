@@ -15,11 +15,11 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/internal/wire"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/principal"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Kafka's ids of the security protocols with TLS.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // clockSkewMax is how far the clocks of two nodes may differ. The quorum's own timeouts do not depend on them,

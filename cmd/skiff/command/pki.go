@@ -11,7 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 // pkiFlags holds the flags that the pki commands share.

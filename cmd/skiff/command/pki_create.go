@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 func (p *pkiFlags) create() *cobra.Command {

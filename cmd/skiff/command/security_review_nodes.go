@@ -11,9 +11,9 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/principal"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/principal"
 )
 
 // controllerNames returns the node names in the active controller's certificate. It returns none if it cannot get them.

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // standardOutput is the file name that selects stdout.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
-	"github.com/skiffmq/skiff/security/pki"
 )
 
 func upCommand() *cobra.Command {

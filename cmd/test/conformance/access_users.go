@@ -12,7 +12,7 @@ import (
 	scramclient "github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 const (

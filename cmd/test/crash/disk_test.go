@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/test/crash"
-	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 func init() { work["replace"] = func(args []string) error { return replaceFile(args[0], args[1:]) } }

@@ -14,10 +14,10 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/test/crash"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/controller"
-	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/test/harness"
-	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 const (

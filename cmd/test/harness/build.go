@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // run holds the state that all tests of a binary share. Main initializes it.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
-	"github.com/skiffmq/skiff/freeport"
+	"github.com/skiffmq/skiff/internal/freeport"
 )
 
 // FreeAddress returns an unused loopback address. No other cluster picks it until the test process exits.

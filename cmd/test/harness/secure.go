@@ -10,8 +10,8 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
-	"github.com/skiffmq/skiff/security/tlsfiles"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // dialTimeout is franz-go's default.

@@ -9,7 +9,7 @@ var crashing = Suite{
 		}`),
 		before("quorum/identity/rejoin.go", "if !p.Started {", "clear rejoin", "os.RemoveAll(filepath.Join(p.dir, raftstore.DirName))"),
 		before("quorum/identity/recovery.go", "target := filepath.Join(", "clear recovery", "os.RemoveAll(filepath.Join(d.cfg.DataDir, raftstore.DirName))"),
-		before("fsm/disk/disk.go", "return SyncDir(parent)", "parent", "return nil"),
+		before("internal/disk/disk.go", "return SyncDir(parent)", "parent", "return nil"),
 		before("quorum/identity/rejoin.go", "if err := errors.Join(disk.SyncDir(aside),", "aside", "aside = dir"),
 		before("quorum/identity/recovery.go", "return errors.Join(disk.SyncDir(target),", "old store", "return disk.SyncDir(d.cfg.DataDir)"),
 		withoutCall("quorum/raftstore/snapshots.go", `disk.SyncDir(filepath.Join(s.dir, inner.ID()+".tmp"))`, "snapshot"),

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/test/harness"
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // awaitPrinted repeats a command until it prints the text, on either stream.

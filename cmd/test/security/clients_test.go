@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/test/harness"
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 // The user of the client tests, and the value of her records.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 func TestDescribeOnTheClusterIsEnoughForDoctor(t *testing.T) {

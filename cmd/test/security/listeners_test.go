@@ -35,10 +35,10 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
-	"github.com/skiffmq/skiff/freeport"
-	"github.com/skiffmq/skiff/kafka/wire"
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/freeport"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // listenerTest is two brokers that run with testdata/listeners.properties, and an identity provider. All passwords

@@ -18,10 +18,10 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/cmd/test/records"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 const (

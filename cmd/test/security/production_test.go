@@ -13,7 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 // productionSetup runs the section "A production setup" of docs/security.md. It replaces only addresses and paths.

@@ -13,10 +13,10 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/records"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Settings of the clients that create and delete topics.

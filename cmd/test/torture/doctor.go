@@ -17,7 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/test/records"
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 // Misdiagnosed: `skiff doctor` did not name the fault that made the prober fail.

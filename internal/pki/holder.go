@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // expirySpreadDays spreads the expiry dates of nodes. If the renewal is forgotten, one node fails first instead of all

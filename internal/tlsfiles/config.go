@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // Config describes the TLS settings of one listener or one client.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // The ALPN names of the two protocols on the quorum port.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/skiffmq/skiff/loglimit"
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 const (

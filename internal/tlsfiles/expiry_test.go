@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/security/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
 )
 
 func TestANodeReconnectsBeforeItsOldCertificateExpires(t *testing.T) {

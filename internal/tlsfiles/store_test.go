@@ -20,9 +20,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/pki"
+	"github.com/skiffmq/skiff/internal/pki/pkitest"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 var broker = pki.Broker(1, "b1")

@@ -4,7 +4,7 @@ import (
 	"crypto/x509"
 	"fmt"
 
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // Deny replaces the denials of the cluster's metadata in all stores, and closes the connections that they cover. It does

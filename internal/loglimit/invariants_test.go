@@ -3,7 +3,7 @@ package loglimit
 import (
 	"testing"
 
-	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 func TestCatchDoesNotHideAViolatedInvariant(t *testing.T) {

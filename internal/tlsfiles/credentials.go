@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // files is the raw content of a store's sources.

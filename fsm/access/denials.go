@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // DenyList returns the certificates that an image denies.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
 // CA is an authority that fails the test instead of returning errors.

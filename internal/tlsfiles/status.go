@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // Status describes what a store uses now. It contains nothing secret.
