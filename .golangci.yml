@@ -9,7 +9,7 @@ linters:
   enable:
     - containedctx
     - copyloopvar
-    - depguard # which libraries the pure packages may use; cmd/layering_test.go checks the imports between our packages
+    - depguard # which libraries the pure packages may use; test/rules/layering_test.go checks the imports between our packages
     - errcheck
     - errorlint
     - exhaustive

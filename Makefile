@@ -39,15 +39,15 @@ RACE := $(if $(HAVE_CC),-race,)
 # Packages that start real clusters run last and one at a time, because two clusters on a small machine slow each other down.
 # The simulator runs in parallel with the other packages. It has one goroutine, so the race detector would only slow it down.
 # Every part runs even if another one has failed.
-PROCESS_TESTS := /cmd/(skiff|localcluster|test/(harness|conformance|crash|restore|moves|torture|e2e|operations|security))$$
-SIMULATOR := /cmd/sim$$
+PROCESS_TESTS := /(cmd/(skiff|localcluster)|test/(harness|conformance|crash|restore|moves|torture|e2e|operations|security))$$
+SIMULATOR := /test/sim$$
 # `make test` must stay under 15 minutes on two cores. So the longer suites have their own targets, and their own steps in CI.
-FAULT_TESTS := ./cmd/sim ./cmd/test/crash ./cmd/test/mutants ./cmd/test/torture
+FAULT_TESTS := ./test/sim ./test/crash ./test/mutants ./test/torture
 # The race detector would check only this package's clients and checkers, because the nodes are separate processes. It
 # makes the package three times slower.
-TORTURE_TESTS := ./cmd/test/torture
-OPERATIONS_TESTS := ./cmd/test/operations
-SECURITY_TESTS := ./cmd/test/security
+TORTURE_TESTS := ./test/torture
+OPERATIONS_TESTS := ./test/operations
+SECURITY_TESTS := ./test/security
 # The race detector's runtime waits for a second at the end of every process, and some tests start many.
 export GORACE := atexit_sleep_ms=100
 # The race detector can crash when two threads fire timers of one synctest bubble (Go 1.26; see golang/go#78156). So it
@@ -135,7 +135,7 @@ test-security: ## test TLS, SASL, ACLs and quotas on real clusters
 	@$(MAKE) --no-print-directory test PKG='$(SECURITY_TESTS)'
 
 # The directory is named after the pinned versions, so changing one reinstalls the clients.
-CLIENT_PINS := cmd/test/security/testdata/clients
+CLIENT_PINS := test/security/testdata/clients
 CLIENTS = $(TOOLS)/clients-$(shell { cat $(CLIENT_PINS)/pom.xml $(CLIENT_PINS)/requirements.txt; python3 -V 2>&1; } | cksum | cut -d' ' -f1)
 
 .PHONY: clients
@@ -169,7 +169,7 @@ stress: ## run one test many times: make stress RUN=TestX PKG=./fsm COUNT=200
 
 .PHONY: sim
 sim: ## simulate whole clusters in virtual time: fresh seeds (SEEDS=1000) or one (SEED=42 STEPS=20000)
-	go run -tags '$(TAGS)' ./cmd/sim -seed '$(SEED)' -seeds '$(SEEDS)' -steps '$(STEPS)' $(ARGS)
+	go run -tags '$(TAGS)' ./test/sim -seed '$(SEED)' -seeds '$(SEEDS)' -steps '$(STEPS)' $(ARGS)
 
 # Fault injection on a real cluster. SECONDS is the duration, OUT the report file, and SEED repeats an earlier run.
 SECONDS ?= 900
@@ -178,7 +178,7 @@ OUT ?=
 SECURE ?= 0
 # DURABLE=1 sets flush.messages=1, and also cuts the power of several brokers at once.
 DURABLE ?= 0
-TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) * 7 / 6 + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -secure='$(SECURE)' -durable='$(DURABLE)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
+TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) * 7 / 6 + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./test/torture -args -seconds '$(1)' -secure='$(SECURE)' -durable='$(DURABLE)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
 
 .PHONY: verify
 verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42 SECURE=1 DURABLE=1)
@@ -191,37 +191,37 @@ torture: ## run `make verify` for SECONDS=900 (SEED=42 OUT=report.md), then `mak
 
 .PHONY: power-cuts
 power-cuts: ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for over five minutes (needs root)
-	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'PowerCut|LostPower|OnlyCompleteLog' ./cmd/test/torture -args -absence 310s
+	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'PowerCut|LostPower|OnlyCompleteLog' ./test/torture -args -absence 310s
 
 .PHONY: outages
 outages: ## hold each kind of outage for 40 s under load, and check that `skiff doctor` names it; about 6 minutes (needs root; RUN=disk narrows it)
-	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run TestDoctorNamesWhatMakesAClientFail ./cmd/test/torture -args -hold 40s -outages '$(RUN)' $(ARGS)
+	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run TestDoctorNamesWhatMakesAClientFail ./test/torture -args -hold 40s -outages '$(RUN)' $(ARGS)
 
 MISTAKES ?= 200
 
 .PHONY: mistakes
 mistakes: ## make random operator mistakes on a real cluster and check each recovery; about 10 minutes (MISTAKES=200 SEED=42)
-	go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(MISTAKES) + 10))m -run TestClusterRecoversFromOperatorMistakes ./cmd/test/torture -args -mistakes '$(MISTAKES)' -seed '$(SEED)' $(ARGS)
+	go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(MISTAKES) + 10))m -run TestClusterRecoversFromOperatorMistakes ./test/torture -args -mistakes '$(MISTAKES)' -seed '$(SEED)' $(ARGS)
 
 .PHONY: mutants
 mutants: ## disable one safety check at a time and verify that a test fails (ARGS="-suite guard")
-	go run ./cmd/test/mutants $(ARGS)
+	go run ./test/mutants $(ARGS)
 
 .PHONY: matrix
 matrix: ## kill processes at every write, sync, rename and removal of a file, and check the recovery (RUN narrows it)
-	SKIFF_TEST_POWERCUT=all go test -tags '$(TAGS)' -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/test/crash
-	SKIFF_TEST_POWERCUT=power-9999 SKIFF_TEST_LOG_STORE=wal go test -tags '$(TAGS)' -count=1 -run 'TestJoinContinues|TestRecoveryEnds' ./cmd/test/crash
+	SKIFF_TEST_POWERCUT=all go test -tags '$(TAGS)' -count=1 -v -timeout 120m -run '$(RUN)' ./test/crash
+	SKIFF_TEST_POWERCUT=power-9999 SKIFF_TEST_LOG_STORE=wal go test -tags '$(TAGS)' -count=1 -run 'TestJoinContinues|TestRecoveryEnds' ./test/crash
 
 .PHONY: moves
 moves: ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
-	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
+	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run '$(RUN)' ./test/moves -args -full -out '$(abspath $(OUT))'
 
 .PHONY: record-kafka
 record-kafka: clients ## record the responses of Apache Kafka for the tests again (needs pip, java 17 and mvn)
-	cmd/test/conformance/record.sh
-	cmd/test/conformance/record-access.sh
-	cmd/test/operations/record.sh '$(CLIENTS)/java' broker
-	cmd/test/operations/record.sh '$(CLIENTS)/java' controller
+	test/conformance/record.sh
+	test/conformance/record-access.sh
+	test/operations/record.sh '$(CLIENTS)/java' broker
+	test/operations/record.sh '$(CLIENTS)/java' controller
 
 .PHONY: membership
 membership: ## explore the model of membership changes with three requests, and change real voters under 50 fault seeds
@@ -233,11 +233,11 @@ UPGRADES ?= 20
 
 .PHONY: upgrades
 upgrades: ## upgrade a cluster of the previous level node by node, in all 20 interleavings (UPGRADES=60; SEED=42 is the first)
-	go test -tags '$(TAGS)' -count=1 -v -parallel 4 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./cmd/test/operations -args -upgrade-restore -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
+	go test -tags '$(TAGS)' -count=1 -v -parallel 4 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./test/operations -args -upgrade-restore -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
 
 .PHONY: streams
 streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)
-	cmd/test/conformance/streams/run.sh bin/skiff
+	test/conformance/streams/run.sh bin/skiff
 
 .PHONY: autojoin
 autojoin: ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
@@ -263,11 +263,11 @@ bench: ## run the benchmarks into bin/bench.new (BENCH, PKG narrow them)
 
 .PHONY: bench-replace
 bench-replace: ## measure `skiff quorum replace` with a million partitions
-	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestReplacingANodeOfALargeQuorum ./cmd/test/e2e
+	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestReplacingANodeOfALargeQuorum ./test/e2e
 
 .PHONY: bench-recover
 bench-recover: ## measure `skiff quorum recover` with a million partitions
-	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestLargeQuorumIsRecovered ./cmd/test/e2e
+	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestLargeQuorumIsRecovered ./test/e2e
 
 .PHONY: bench-diff
 bench-diff: ## compare bin/bench.old with bin/bench.new
@@ -283,7 +283,7 @@ bench-brokers: ## compare produce, consume and latency with Apache Kafka, six mi
 
 .PHONY: bench-tls
 bench-tls: ## compare the servers' CPU time per GB with and without TLS, about a minute
-	go test -run '^$$' -bench TLSOverhead -benchtime 5x ./cmd/test/security
+	go test -run '^$$' -bench TLSOverhead -benchtime 5x ./test/security
 
 .PHONY: check
 check: lint breaking race clean-tree ## run the checks of CI, except fuzzing

@@ -11,7 +11,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// PartitionDriver lets the simulator (cmd/sim) run a real Partition on one goroutine, with its own clock, metadata and
+// PartitionDriver lets the simulator (test/sim) run a real Partition on one goroutine, with its own clock, metadata and
 // network (ADR 0020). Brokers do not use it.
 //
 // Its methods are the calls that Manager, the fetchers and the proposer make. Checkpoints, strays and fetch sessions

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	command "github.com/skiffmq/skiff/cmd/skiff/command"
-	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/test/harness"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }

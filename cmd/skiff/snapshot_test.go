@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/test/harness"
 )
 
 // savedSnapshot is the JSON output of `skiff snapshot save`.

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 // patience bounds every wait.
 const patience = 30 * time.Second
 
-// process is one quorumd. These tests cannot use cmd/test/harness, which starts only initialised clusters with valid
+// process is one quorumd. These tests cannot use test/harness, which starts only initialised clusters with valid
 // configurations. They need empty nodes, wrong flags and exit codes.
 type process struct {
 	t     *testing.T

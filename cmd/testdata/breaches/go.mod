@@ -1,3 +1,0 @@
-module github.com/skiffmq/skiff
-
-go 1.26

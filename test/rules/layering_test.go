@@ -1,0 +1,259 @@
+// Package rules_test checks rules of the whole tree: imports, wording, sizes and references in documents.
+package rules_test
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"os/exec"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	module = "github.com/skiffmq/skiff"
+	root   = "../.." // the top of the tree
+)
+
+// layers lists all packages, lowest first. A package may import only packages listed before it.
+var layers = []string{
+	"proto/metadata/v1",
+	"proto/controller/v1",
+	"proto/quorum/v1",
+	"proto",
+	"internal/invariants",
+	"internal/connlimit",
+	"internal/freeport",
+	"internal/loglimit",
+	"internal/privatefiles",
+	"internal/principal",
+	"internal/tlsfiles",
+	"internal/pki",
+	"internal/pki/pkitest",
+	"internal/disk",
+	"internal/exit",
+	"internal/wire",
+
+	"fsm",
+	"fsm/leveltest",
+	"fsm/topicconfig",
+	"fsm/authorizer",
+	"fsm/access",
+
+	"quorum/membership",
+	"quorum/controller",
+	"quorum/active",
+	"quorum/feed",
+	"quorum/history",
+	"quorum/rpc",
+	"quorum/rpc/rpctest",
+	"quorum/client",
+	"quorum/client/quorumapi",
+	"quorum/kafkaport",
+	"quorum/transport",
+	"quorum/recovery",
+	"quorum/bootstrap",
+	"quorum/archive",
+	"quorum/raftstore",
+	"quorum/identity",
+	"quorum",
+	"quorum/quorumtest",
+
+	"brokerd/sasl",
+	"brokerd/recordbatch",
+	"brokerd/partlog",
+	"brokerd/partlog/partlogtest",
+	"brokerd/lifecycle",
+	"brokerd/metadata",
+	"brokerd/stray",
+	"brokerd/replica",
+	"brokerd/group/state",
+	"brokerd/group",
+	"brokerd/kafka",
+	"brokerd",
+	"brokerd/brokerdtest",
+
+	"cmd/config",
+	"cmd/config/configtest",
+	"cmd/daemon",
+	"cmd/daemon/quorumcmd",
+	"cmd/daemon/brokercmd",
+	"cmd/quorumd",
+	"cmd/brokerd",
+	"cmd/localcluster/netns",
+	"cmd/skiff/output",
+	"cmd/localcluster",
+	"cmd/skiff/bench",
+	"cmd/skiff/bench/load",
+	"cmd/skiff/explain",
+	"cmd/skiff/command",
+	"cmd/skiff",
+
+	"skifftest",
+
+	"test/sim",
+	"test/records",
+	"test/harness",
+	"test/crash",
+	"test/conformance",
+	"test/mutants",
+	"test/torture",
+	"test/e2e",
+	"test/restore",
+	"test/moves",
+	"test/operations",
+	"test/security",
+	"test/rules",
+}
+
+// goPackage is the output of `go list` for a package.
+type goPackage struct {
+	ImportPath   string
+	Name         string
+	Doc          string
+	Imports      []string
+	TestImports  []string
+	XTestImports []string
+}
+
+// layer is the package's path in the module.
+func (p goPackage) layer() string {
+	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
+}
+
+// ours returns the packages of the module that p imports.
+func (p goPackage) ours() []string {
+	var list []string
+	for _, i := range p.Imports {
+		if rest, ok := strings.CutPrefix(i, module+"/"); ok {
+			list = append(list, rest)
+		}
+	}
+	return list
+}
+
+func listPackages(t *testing.T) []goPackage {
+	t.Helper()
+	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Doc,Imports,TestImports,XTestImports", "./...")
+	cmd.Dir = root
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	var packages []goPackage
+	decoder := json.NewDecoder(strings.NewReader(string(out)))
+	for {
+		var p goPackage
+		err := decoder.Decode(&p)
+		if errors.Is(err, io.EOF) {
+			return packages
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		packages = append(packages, p)
+	}
+}
+
+func TestEveryPackageImportsOnlyWhatStandsBelowIt(t *testing.T) {
+	for _, p := range listPackages(t) {
+		own := slices.Index(layers, p.layer())
+		if own < 0 {
+			t.Errorf("%s has no layer: put it into layers where it belongs", p.layer())
+			continue
+		}
+		for _, imported := range p.ours() {
+			if at := slices.Index(layers, imported); at >= own {
+				t.Errorf("%s imports %s, which is listed after it in layers", p.layer(), imported)
+			}
+		}
+	}
+}
+
+func TestLayersNameNoPackageTwice(t *testing.T) {
+	seen := make(map[string]bool)
+	for _, f := range layers {
+		if seen[f] {
+			t.Errorf("%s is listed twice in layers", f)
+		}
+		seen[f] = true
+	}
+}
+
+// forbiddenImport returns why pkg may not import a package, or "" if it may. Paths of this module are given without its prefix.
+func forbiddenImport(pkg, imported string, inTest bool) string {
+	raftMayBeIn := []string{"quorum", "quorum/raftstore", "quorum/transport", "quorum/quorumtest"}
+	switch {
+	case strings.HasPrefix(imported, "github.com/hashicorp/raft") && !slices.Contains(raftMayBeIn, pkg):
+		return "only the quorum may use Raft"
+	case under(pkg, "internal") && slices.Contains(layers, imported) && !under(imported, "internal"):
+		return "internal imports no other folder of Skiff"
+	case under(pkg, "quorum") && under(imported, "brokerd"):
+		return "the quorum never calls a broker"
+	case under(imported, "cmd") && !under(pkg, "cmd") && pkg != "skifftest" && !under(pkg, "test"):
+		return "only commands, skifftest and test suites may import cmd"
+	case inTest:
+		return ""
+	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" && under(imported, "quorum") && !under(imported, "quorum/client"):
+		return "brokers may use only quorum/client"
+	case pkg == "fsm" && imported == "internal/disk":
+		return "the fold does no I/O"
+	case under(imported, "test") && !under(pkg, "test"):
+		return "product code may not import a test suite"
+	}
+	return ""
+}
+
+// TestTheThreeCuts checks that brokers and the quorum share only the client, that Raft stays in the quorum, and that the fold does no I/O.
+func TestTheThreeCuts(t *testing.T) {
+	for _, p := range listPackages(t) {
+		for i, imported := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
+			if reason := forbiddenImport(p.layer(), strings.TrimPrefix(imported, module+"/"), i >= len(p.Imports)); reason != "" {
+				t.Errorf("%s imports %s: %s", p.layer(), imported, reason)
+			}
+		}
+	}
+}
+
+func TestForbiddenImportsAreFound(t *testing.T) {
+	for pkg, imported := range map[string]string{
+		"brokerd/kafka": "github.com/hashicorp/raft",
+		"quorum/feed":   "brokerd/partlog",
+		"internal/wire": "proto/metadata/v1",
+		"quorum":        "cmd/config",
+		"brokerd":       "quorum/controller",
+		"fsm":           "internal/disk",
+		"cmd/skiff":     "test/records",
+	} {
+		if forbiddenImport(pkg, imported, false) == "" {
+			t.Errorf("%s may import %s", pkg, imported)
+		}
+	}
+}
+
+// under reports whether a package is dir or below it.
+func under(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
+
+func TestEveryPackageIsDescribed(t *testing.T) {
+	for _, p := range listPackages(t) {
+		if !under(p.layer(), "proto") && p.layer() != "test/rules" && p.Doc == "" {
+			t.Errorf("%s has no package comment", p.layer())
+		}
+	}
+}
+
+func TestPackageNamesAreSpecific(t *testing.T) {
+	vague := []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared", "pkg"}
+	for _, p := range listPackages(t) {
+		for part := range strings.SplitSeq(p.layer(), "/") {
+			if slices.Contains(vague, part) {
+				t.Errorf("%s: a package named %s says nothing of what is in it", p.layer(), part)
+			}
+		}
+		if p.Name != "main" && !under(p.layer(), "proto") && p.Name != path.Base(p.layer()) && p.layer() != "" {
+			t.Errorf("%s is called %s: directory and package have one name", p.layer(), p.Name)
+		}
+	}
+}

@@ -1,0 +1,3 @@
+module example.com/breaches
+
+go 1.26

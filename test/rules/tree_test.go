@@ -1,0 +1,168 @@
+package rules_test
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Size limits of hand-written Go code, in lines.
+const (
+	fileLinesMax     = 500
+	functionLinesMax = 60
+)
+
+// topLevel lists everything at the top of the tree. A newcomer sees this first, so it stays short.
+var topLevel = []string{
+	".ci", ".gitignore", ".golangci.yml",
+	"ARCHITECTURE.md", "CHANGELOG.md", "HACKING.md", "LICENSE", "Makefile", "README.md", "SECURITY.md",
+	"buf.yaml", "go.mod", "go.sum",
+	"brokerd", "cmd", "docs", "fsm", "internal", "packaging", "proto", "quorum", "skifftest", "test",
+}
+
+// source is a parsed Go file.
+type source struct {
+	path string // relative to the top of the tree
+	set  *token.FileSet
+	file *ast.File
+}
+
+func (s source) isProduct() bool {
+	return !strings.HasSuffix(s.path, "_test.go") && !under(s.path, "test")
+}
+
+// parseSources parses the hand-written Go files of all packages, whatever their build tags.
+func parseSources(t *testing.T) []source {
+	t.Helper()
+	var sources []source
+	set := token.NewFileSet()
+	for _, layer := range append([]string{"packaging/release", "packaging/test"}, layers...) { // packaging is a separate module
+		paths, err := filepath.Glob(filepath.Join(root, layer, "*.go"))
+		if err != nil || len(paths) == 0 {
+			t.Fatalf("package %s has no Go files: %v", layer, err)
+		}
+		for _, path := range paths {
+			if strings.HasSuffix(path, ".pb.go") {
+				continue
+			}
+			file, err := parser.ParseFile(set, path, nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			sources = append(sources, source{strings.TrimPrefix(filepath.ToSlash(path), root+"/"), set, file})
+		}
+	}
+	return sources
+}
+
+// oversized returns a finding if the file is too long, and one for each function that is.
+func (s source) oversized() []string {
+	var findings []string
+	file := s.set.File(s.file.Pos())
+	if lines := file.LineCount(); lines > fileLinesMax {
+		findings = append(findings, fmt.Sprintf("%s has %d lines, the limit is %d", s.path, lines, fileLinesMax))
+	}
+	for _, declaration := range s.file.Decls {
+		lines := file.Line(declaration.End()) - file.Line(declaration.Pos()) + 1
+		if f, ok := declaration.(*ast.FuncDecl); ok && lines > functionLinesMax {
+			findings = append(findings, fmt.Sprintf("%s: %s has %d lines, the limit is %d", s.path, f.Name, lines, functionLinesMax))
+		}
+	}
+	return findings
+}
+
+func TestFilesAndFunctionsAreShort(t *testing.T) {
+	set := token.NewFileSet()
+	long, err := parser.ParseFile(set, "long.go", "package p; func f() {"+strings.Repeat("\n", fileLinesMax)+"}", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := (source{"long.go", set, long}).oversized(); len(got) != 2 {
+		t.Fatalf("a long file with a long function gives %q, want two findings", got)
+	}
+	for _, s := range parseSources(t) {
+		for _, finding := range s.oversized() {
+			t.Error(finding)
+		}
+	}
+}
+
+// unlistedAtTop returns the paths whose first element is not in topLevel.
+func unlistedAtTop(paths []string) []string {
+	return slices.DeleteFunc(paths, func(path string) bool {
+		first, _, _ := strings.Cut(path, "/")
+		return slices.Contains(topLevel, first)
+	})
+}
+
+func TestTopOfTheTreeHasNoNewFiles(t *testing.T) {
+	if got := unlistedAtTop([]string{"go.mod", "docs/x.md", "client.whl"}); !slices.Equal(got, []string{"client.whl"}) {
+		t.Fatalf("got %q, want the unlisted file", got)
+	}
+	out, err := exec.Command("git", "-C", root, "ls-files", "-z").Output()
+	if err != nil {
+		skipOutsideCI(t, "this is not a git checkout: "+err.Error())
+	}
+	for _, path := range unlistedAtTop(strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })) {
+		t.Errorf("%s is new at the top of the tree: move it into a directory, or add it to topLevel", path)
+	}
+}
+
+var (
+	documentedTest = regexp.MustCompile(`\bTest[A-Z]\w+`)
+	documentedFile = regexp.MustCompile("`((?:brokerd|cmd|fsm|internal|packaging|proto|quorum|skifftest|test)/[\\w/.-]+\\.(?:go|txt|proto|sh))`")
+	relativeLink   = regexp.MustCompile(`\]\(([\w./-]+)[#)]`)
+)
+
+// brokenReferences returns the tests, source files and links that a document in dir names and that do not exist.
+func brokenReferences(text, dir string, tests map[string]bool) []string {
+	broken := slices.DeleteFunc(documentedTest.FindAllString(text, -1), func(name string) bool {
+		return tests[name] || strings.Contains(text, "func "+name) // an example defines its own test
+	})
+	for pattern, base := range map[*regexp.Regexp]string{documentedFile: root, relativeLink: dir} {
+		for _, match := range pattern.FindAllStringSubmatch(text, -1) {
+			if _, err := os.Stat(filepath.Join(base, match[1])); err != nil {
+				broken = append(broken, match[1])
+			}
+		}
+	}
+	return broken
+}
+
+// TestDocumentsNameWhatExists keeps the documents correct when tests and files are renamed.
+func TestDocumentsNameWhatExists(t *testing.T) {
+	tests := map[string]bool{}
+	for _, s := range parseSources(t) {
+		for _, declaration := range s.file.Decls {
+			if f, ok := declaration.(*ast.FuncDecl); ok {
+				tests[f.Name.Name] = true
+			}
+		}
+	}
+	if got := brokenReferences("TestGone `fsm/gone.go` [x](gone.md) [y](README.md) "+t.Name(), root, tests); len(got) != 3 {
+		t.Fatalf("got %q, want three broken references", got)
+	}
+	for _, pattern := range []string{root + "/*.md", root + "/docs/*.md", root + "/docs/*/*.md", root + "/docs/*/*/*.md"} {
+		paths, err := filepath.Glob(pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, path := range paths {
+			text, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, name := range brokenReferences(string(text), filepath.Dir(path), tests) {
+				t.Errorf("%s names %s, which does not exist", path, name)
+			}
+		}
+	}
+}
