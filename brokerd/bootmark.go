@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// The boot mark distinguishes a killed process from a power failure (docs/formats/broker-meta.md). A killed process
+// The boot mark distinguishes a killed process from a power failure (docs/internals/formats/broker-meta.md). A killed process
 // loses no writes, because they are in the page cache; a power failure loses whatever was not synced. Each log
 // directory therefore stores the operating system's boot id. If it is unchanged at the next start, only the process
 // died, and the controller treats that like a clean stop.

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/internal/privatefiles"
 )
 
-// The identity file and the clean-stop marker of a log directory (docs/formats/broker-meta.md).
+// The identity file and the clean-stop marker of a log directory (docs/internals/formats/broker-meta.md).
 const (
 	metaFile   = "meta"
 	metaMagic  = "SBMT"

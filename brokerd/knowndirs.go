@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// The log-dirs file lists the directories of the previous process (docs/formats/broker-meta.md). It only serves to
+// The log-dirs file lists the directories of the previous process (docs/internals/formats/broker-meta.md). It only serves to
 // detect a directory that the operator left out.
 const (
 	knownFile  = "log-dirs"

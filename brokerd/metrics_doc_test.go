@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// docs/metrics.md must list every broker metric with its help text.
+// docs/reference/metrics.md must list every broker metric with its help text.
 func TestEveryMetricIsDescribed(t *testing.T) {
-	doc, err := os.ReadFile("../docs/metrics.md")
+	doc, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestEveryMetricIsDescribed(t *testing.T) {
 // An alert on a misspelled metric never fires.
 func TestAlertsAndQueriesUseExistingMetrics(t *testing.T) {
 	var text string
-	for _, path := range []string{"../docs/metrics.md", "../docs/alerts.yml"} {
+	for _, path := range []string{"../docs/reference/metrics.md", "../docs/operate/alerts.yml"} {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ func TestAlertsAndQueriesUseExistingMetrics(t *testing.T) {
 	}
 	for _, name := range regexp.MustCompile(`\b(kafka|skiff)_\w+`).FindAllString(text, -1) {
 		if !strings.Contains(text, "\n| `"+strings.TrimSuffix(name, "_bucket")+"` |") {
-			t.Errorf("%s is not in the tables of docs/metrics.md", name)
+			t.Errorf("%s is not in the tables of docs/reference/metrics.md", name)
 		}
 	}
 }

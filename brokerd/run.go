@@ -237,7 +237,7 @@ func (b *Broker) refuseMetadata(err error) error {
 	var foreign *metadata.ForeignLineageError
 	var cluster *metadata.ClusterError
 	var disk *fs.PathError
-	foreignFix := "check controller.quorum.bootstrap.servers; if the quorum lost its data, see docs/restore.md; " +
+	foreignFix := "check controller.quorum.bootstrap.servers; if the quorum lost its data, see docs/operate/recovery.md; " +
 		"to attach this broker to the quorum as it is, start with: " + b.adoptCommand()
 	switch {
 	case err == nil:

@@ -7,7 +7,7 @@ import (
 	"hash/crc32"
 )
 
-// The snapshot stream (docs/formats/snapshot.md):
+// The snapshot stream (docs/internals/formats/snapshot.md):
 //
 //	magic 8 bytes | version uint32
 //	frame: kind uint8 | length uint32 | crc32c uint32 over kind, length and payload | payload

@@ -17,7 +17,7 @@ type recordOrder struct {
 }
 
 // position is the sort key of a snapshot record. rank orders the kinds, and the other fields order the records of one
-// kind. docs/formats/snapshot.md lists the order.
+// kind. docs/internals/formats/snapshot.md lists the order.
 type position struct {
 	rank     int
 	id       int64

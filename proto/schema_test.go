@@ -198,7 +198,7 @@ var tableRow = regexp.MustCompile(`^\| (\d+) \| (\w+) \|([^|]*)\|([^|]*)\|([^|]*
 // table is the table of record numbers in the documentation.
 func table(t *testing.T) []row {
 	t.Helper()
-	text, err := os.ReadFile("../docs/formats/metadata-log.md")
+	text, err := os.ReadFile("../docs/internals/formats/metadata-log.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +230,7 @@ func TestDocumentedNumbers(t *testing.T) {
 	maps.Copy(want, kinds())
 	for _, n := range slices.Sorted(maps.Keys(want)) {
 		if documented[n] != want[n] {
-			t.Errorf("number %d is %q in docs/formats/metadata-log.md, want %q", n, documented[n], want[n])
+			t.Errorf("number %d is %q in docs/internals/formats/metadata-log.md, want %q", n, documented[n], want[n])
 		}
 	}
 	if len(documented) != len(want) {

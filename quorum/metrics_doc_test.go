@@ -11,9 +11,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// Every exported metric must be in docs/metrics.md.
+// Every exported metric must be in docs/reference/metrics.md.
 func TestEveryMetricIsDescribed(t *testing.T) {
-	doc, err := os.ReadFile("../docs/metrics.md")
+	doc, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

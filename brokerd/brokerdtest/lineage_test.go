@@ -221,7 +221,7 @@ func TestAQuorumThatWasInitialisedAgainIsNamedAsTheCause(t *testing.T) {
 		}
 		var refused *brokerd.RefusedError
 		if err := c.Ended(c.Brokers[0]); !errors.As(err, &refused) || strings.Contains(refused.Cause, "restore") ||
-			!strings.Contains(refused.Cause, "initialised separately") || !strings.Contains(refused.Fix, "docs/restore.md") {
+			!strings.Contains(refused.Cause, "initialised separately") || !strings.Contains(refused.Fix, "docs/operate/recovery.md") {
 			t.Fatalf("the broker exited with %v", err)
 		}
 	})

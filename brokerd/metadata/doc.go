@@ -15,5 +15,5 @@
 //   - If an entry cannot be folded, the broker keeps serving with its last good image (I3). After that, or after a
 //     digest mismatch, it deletes no data (I22).
 //
-// docs/formats/broker-metadata-log.md describes the files.
+// docs/internals/formats/broker-metadata-log.md describes the files.
 package metadata

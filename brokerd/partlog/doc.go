@@ -3,7 +3,7 @@
 // Batches are stored in Kafka's wire format (v2), so produce and fetch need no conversion. A log is a directory of
 // segment files and a few smaller files: offset and time indexes, the leader epoch history, and snapshots of the
 // idempotent producers. The segments are the source of truth, and damaged smaller files are rebuilt from them.
-// docs/formats/partition-log.md describes every file.
+// docs/internals/formats/partition-log.md describes every file.
 //
 // The package has no notion of roles, the ISR or the high watermark. Package replica handles those, and passes in a
 // leader epoch for appends and an upper bound for reads.

@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// The checkpoint file is described in docs/formats/high-watermarks.md. It may be out of date after a crash. That is
+// The checkpoint file is described in docs/internals/formats/high-watermarks.md. It may be out of date after a crash. That is
 // safe, because followers truncate by leader epoch and not to the high watermark (KIP-101), and the first fetches raise
 // it again.
 const (

@@ -11,5 +11,5 @@
 // Every step is atomic, so after a crash a replica is complete in one of the two directories. For the same reason a
 // Store is safe for concurrent use, even by two processes: if both rename the same replica, one of them finds it gone.
 //
-// docs/formats/stray.md describes the names and files.
+// docs/internals/formats/stray.md describes the names and files.
 package stray

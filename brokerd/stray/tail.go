@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// A tail file is a sealed JSON header, followed by record batches as in a segment (docs/formats/stray.md).
+// A tail file is a sealed JSON header, followed by record batches as in a segment (docs/internals/formats/stray.md).
 const (
 	tailMagic  = "SBST"
 	tailFormat = 1

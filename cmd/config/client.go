@@ -32,7 +32,7 @@ func (c *Client) ProtocolID() int32 { return protocolIDs[c.Protocol] }
 func LoadClient(path string) (*Client, error) {
 	c, err := readClient(path)
 	if err != nil {
-		return nil, &ExitError{Code: ExitUsage, Cause: fmt.Sprintf("--command-config %s: %v", path, err), Fix: "correct the file; docs/security.md has examples", Err: err}
+		return nil, &ExitError{Code: ExitUsage, Cause: fmt.Sprintf("--command-config %s: %v", path, err), Fix: "correct the file; docs/operate/security.md has examples", Err: err}
 	}
 	return c, nil
 }

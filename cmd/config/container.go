@@ -103,7 +103,7 @@ func (l *containerLoader) resolveRoles() error {
 	// If this key were ignored, three brokers that shared a ZooKeeper would silently start three separate clusters.
 	if l.value("zookeeper.connect") != "" {
 		return l.invalid("zookeeper.connect", "Skiff does not use ZooKeeper",
-			"remove it; for more than one node, set controller.quorum.voters instead (docs/install.md)")
+			"remove it; for more than one node, set controller.quorum.voters instead (docs/use/install.md)")
 	}
 	l.setDefault("node.id", "1")
 	l.setDefault("process.roles", "broker,controller")

@@ -17,7 +17,7 @@ var ignoredVariables = []struct {
 	reason  string
 }{
 	{regexp.MustCompile(`^((.*_)?OPTS|(JMX|JVM|GC|LOG4J|TOOLS_LOG4J)_.*)$`), "Skiff has no JVM"},
-	{regexp.MustCompile(`^(TLS_TYPE|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|(CLIENT|CONTROLLER|INTER_BROKER|CERTIFICATE)_(USER|PASSWORD)S?)$`), "Skiff takes Kafka's ssl.* and sasl.* keys instead (docs/install.md)"},
+	{regexp.MustCompile(`^(TLS_TYPE|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|(CLIENT|CONTROLLER|INTER_BROKER|CERTIFICATE)_(USER|PASSWORD)S?)$`), "Skiff takes Kafka's ssl.* and sasl.* keys instead (docs/use/install.md)"},
 	{regexp.MustCompile(`^(MAX_REQUEST_SIZE|MAX_PARTITION_FETCH_BYTES)$`), "they are client settings"},
 	{regexp.MustCompile(`^(HOME|VERSION|DEBUG|ENABLE_KRAFT|KRAFT_(MODE|VERSION)|SKIP_KRAFT_STORAGE_INIT)$`), "they configure the scripts of another image"},
 }

@@ -138,7 +138,7 @@ func (b *Broker) SecurityWarnings() (warnings []string) {
 		risk = "has the rights of User:ANONYMOUS"
 	}
 	if open != nil {
-		warnings = append(warnings, fmt.Sprintf("clients of listener %s are not authenticated: every host that reaches it %s; see docs/security.md", strings.Join(open, ", "), risk))
+		warnings = append(warnings, fmt.Sprintf("clients of listener %s are not authenticated: every host that reaches it %s; see docs/operate/security.md", strings.Join(open, ", "), risk))
 	}
 	if unauthorized != nil {
 		warnings = append(warnings, fmt.Sprintf("every user of listener %s may do everything; set authorizer.class.name=%s to check ACLs", strings.Join(unauthorized, ", "), standardAuthorizer))

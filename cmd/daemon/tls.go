@@ -25,7 +25,7 @@ func OpenTLS(settings tlsfiles.Config, logger hclog.Logger) (*tlsfiles.Store, er
 	if err != nil {
 		return nil, &config.ExitError{
 			Code: config.ExitUsage, Err: err, Cause: fmt.Sprintf("TLS of listener %s: %v", settings.Listener, err),
-			Fix: "correct the files, or the ssl.* and tls.* keys (docs/security.md)",
+			Fix: "correct the files, or the ssl.* and tls.* keys (docs/operate/security.md)",
 		}
 	}
 	return store, nil
@@ -73,7 +73,7 @@ func CheckExposure(cfg *config.Quorum) (warnings []string, err error) {
 		return nil, nil
 	}
 	problem := fmt.Sprintf("the quorum port %s has no TLS, so every host that reaches it can read all credentials and control the cluster", cfg.Listener.Address())
-	const fix = "make certificates with `skiff pki create` (docs/security.md)"
+	const fix = "make certificates with `skiff pki create` (docs/operate/security.md)"
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, identity.MetaFile)); cfg.PlaintextByDefault && errors.Is(err, fs.ErrNotExist) {
 		return nil, config.Usage(fix+", or set controller.tls=off on a network that you trust", "%s", problem)
 	}

@@ -10,7 +10,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Sizes from docs/formats/snapshot.md. A frame starts with its kind, its length and its checksum.
+// Sizes from docs/internals/formats/snapshot.md. A frame starts with its kind, its length and its checksum.
 const (
 	preambleBytes  = 8 + 4
 	frameHeadBytes = 1 + 4 + 4

@@ -7,7 +7,7 @@ import (
 	"hash/crc32"
 )
 
-// A sealed file has this layout, with big-endian integers (docs/formats/small-files.md):
+// A sealed file has this layout, with big-endian integers (docs/internals/formats/small-files.md):
 //
 //	magic 4 bytes | version uint32 | length uint32 | crc32c uint32 of all other bytes | payload
 const (

@@ -15,7 +15,7 @@ import (
 // RenewBefore is how long before its expiry a certificate is due for renewal.
 const RenewBefore = 60 * day
 
-// Directory is the path of a directory with a CA, and with one subdirectory for each holder (docs/formats/pki.md).
+// Directory is the path of a directory with a CA, and with one subdirectory for each holder (docs/internals/formats/pki.md).
 // Every method can be repeated after an interruption. Only one process may change a directory at a time.
 type Directory string
 

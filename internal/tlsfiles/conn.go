@@ -177,7 +177,7 @@ func (c *Conn) identify(check func([]*x509.Certificate) (principal.Peer, error))
 		if err == nil && len(state.PeerCertificates) > 0 {
 			if err = c.store.CheckDenied(peer); err != nil && c.usage == x509.ExtKeyUsageServerAuth {
 				err = &tls.CertificateVerificationError{
-					UnverifiedCertificates: state.PeerCertificates, Err: fmt.Errorf("%w; if a restore has removed it from that list, see docs/restore.md", err),
+					UnverifiedCertificates: state.PeerCertificates, Err: fmt.Errorf("%w; if a restore has removed it from that list, see docs/operate/recovery.md", err),
 				}
 			}
 		}

@@ -128,7 +128,7 @@ func TestABadReloadKeepsThePreviousCertificate(t *testing.T) {
 	}
 }
 
-// The three steps of docs/security.md. A new connection works after each one, on either side.
+// The three steps of docs/operate/security.md. A new connection works after each one, on either side.
 func TestChangingTheCAClosesOnlyConnectionsOfTheOldOne(t *testing.T) {
 	old, next := pkitest.New(t), pkitest.New(t)
 	client, server := open(t, old), open(t, old)

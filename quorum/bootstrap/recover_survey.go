@@ -80,7 +80,7 @@ func (f *recoverFlow) collect(ctx context.Context) (*survey, error) {
 func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 	switch f.choice, err = recovery.Choose(s.witnesses()); {
 	case errors.Is(err, recovery.ErrNoCopy):
-		return refuse("start a surviving quorum node, or a broker that has these nodes in controller.quorum.bootstrap.servers; or pass a data directory with --witness; or restore a backup (docs/restore.md)", "%v", err)
+		return refuse("start a surviving quorum node, or a broker that has these nodes in controller.quorum.bootstrap.servers; or pass a data directory with --witness; or restore a backup (docs/operate/recovery.md)", "%v", err)
 	case err != nil:
 		return refuse("stop the process that does not belong here, or select a cluster with --cluster-id", "%v", err)
 	}

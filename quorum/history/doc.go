@@ -9,5 +9,5 @@
 // the image after it.
 //
 // The history is not part of the replicated state. A node keeps working if it is damaged or lost.
-// docs/formats/history.md describes the files.
+// docs/internals/formats/history.md describes the files.
 package history

@@ -9,5 +9,5 @@
 //	Commit          plan (marked), then raft/, then meta     Open completes the commit
 //
 // From then on the meta file never changes. Open refuses a configuration that contradicts it, with exit code 78.
-// docs/formats/quorum-meta.md describes the files.
+// docs/internals/formats/quorum-meta.md describes the files.
 package identity

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// Files in the data directory. See docs/formats/quorum-meta.md.
+// Files in the data directory. See docs/internals/formats/quorum-meta.md.
 const (
 	MetaFile   = "meta"
 	HistoryDir = "history"

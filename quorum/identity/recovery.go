@@ -13,7 +13,7 @@ import (
 )
 
 // A recovery replaces the Raft store of a formatted directory in place. The old store may be the last copy of the
-// cluster's metadata, so it is renamed and never deleted. docs/formats/quorum-meta.md lists the steps.
+// cluster's metadata, so it is renamed and never deleted. docs/internals/formats/quorum-meta.md lists the steps.
 const (
 	// oldStorePrefix followed by a plan id is the directory that receives the old store.
 	oldStorePrefix = "before-recovery-"

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// The rejoin file exists from SetAside until the node is a member again. See docs/formats/quorum-meta.md.
+// The rejoin file exists from SetAside until the node is a member again. See docs/internals/formats/quorum-meta.md.
 const (
 	rejoinFile   = "rejoin"
 	rejoinMagic  = "SKQJ"

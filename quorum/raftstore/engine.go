@@ -42,7 +42,7 @@ type Engine interface {
 	io.Closer
 }
 
-// Names of the store's directory and files. See docs/formats/raft-store.md.
+// Names of the store's directory and files. See docs/internals/formats/raft-store.md.
 const (
 	DirName      = "raft"
 	boltFileName = "raft.db"

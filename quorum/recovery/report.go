@@ -21,7 +21,7 @@ func (r Range) Empty() bool { return r.Next <= r.First }
 // Contains reports whether offset is in the range.
 func (r Range) Contains(offset int64) bool { return r.First <= offset && offset < r.Next }
 
-// Report assigns every metadata offset of the old lineage to one of four classes. docs/formats/recovery-report.md
+// Report assigns every metadata offset of the old lineage to one of four classes. docs/internals/formats/recovery-report.md
 // describes its JSON form.
 type Report struct {
 	ClusterID string `json:"cluster_id"`

@@ -6,7 +6,7 @@
 //	                     +--> one log line, closed (HTTP, anything else)
 //
 // A Raft connection starts with a handshake: the dialer sends a [Preamble] and the acceptor a [Response]
-// (docs/formats/raft-transport.md). Before any Raft message, the handshake checks that:
+// (docs/internals/formats/raft-transport.md). Before any Raft message, the handshake checks that:
 //
 //   - Both nodes belong to the same cluster and lineage.
 //   - The acceptor is the intended node. A node with a wiped disk would otherwise grant any vote.

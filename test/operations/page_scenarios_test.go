@@ -28,7 +28,7 @@ var kafkaTools = flag.String("kafka-tools", "", "directory with the jars of Kafk
 // kafkaToolSection needs Java. Without -kafka-tools, a Go client sends the same requests.
 const kafkaToolSection = "Use Kafka's quorum tool"
 
-// TestOperationsPage creates the situations of docs/operations.md and follows the page. The scenarios mostly wait for
+// TestOperationsPage creates the situations of docs/operate/operations.md and follows the page. The scenarios mostly wait for
 // timers, so all run at once, each on its own cluster.
 func TestOperationsPage(t *testing.T) {
 	document, err := os.ReadFile(pageFile)

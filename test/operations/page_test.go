@@ -20,7 +20,7 @@ import (
 )
 
 // pageFile holds the commands that TestOperationsPage runs.
-const pageFile = "../../docs/operations.md"
+const pageFile = "../../docs/operate/operations.md"
 
 var (
 	exampleAddress = regexp.MustCompile(`(\w+)\.example:909\d`)

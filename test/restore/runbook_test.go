@@ -14,7 +14,7 @@ import (
 )
 
 // runbookFile holds the commands that these tests run.
-const runbookFile = "../../docs/restore.md"
+const runbookFile = "../../docs/operate/recovery.md"
 
 // block is a code block of the runbook. kind says where to run it; "" means anywhere.
 type block struct {

@@ -39,7 +39,7 @@ type migration struct {
 	pids map[string]int
 }
 
-// The steps are those of "Switching a running cluster" in docs/security.md.
+// The steps are those of "Switching a running cluster" in docs/operate/security.md.
 func TestARunningClusterMovesToMutualTLS(t *testing.T) {
 	t.Parallel()
 	m := &migration{Cluster: harness.Start(t, harness.Options{}), t: t, ca: pkitest.New(t), pids: make(map[string]int)}

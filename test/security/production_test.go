@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// productionSetup runs the section "A production setup" of docs/security.md. It replaces only addresses and paths.
+// productionSetup runs the section "A production setup" of docs/operate/security.md. It replaces only addresses and paths.
 type productionSetup struct {
 	t         *testing.T
 	dir       string
@@ -27,7 +27,7 @@ type productionSetup struct {
 
 func productionBlocks(t *testing.T) (blocks []string) {
 	t.Helper()
-	data, err := os.ReadFile("../../docs/security.md")
+	data, err := os.ReadFile("../../docs/operate/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func containerCommand() *cobra.Command {
 		Long: `Run a quorum node, a broker or both, configured by KAFKA_*, KAFKA_CFG_* and SKIFF_* variables and by
 /mnt/shared/config/server.properties. Without configuration it runs a single-node cluster on port 9092.
 
-A new quorum is initialised as soon as all voters are running. See docs/install.md.
+A new quorum is initialised as soon as all voters are running. See docs/use/install.md.
 
 To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 		Args: noArgs,

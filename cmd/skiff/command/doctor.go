@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// problemKind classifies a problem. Scripts can rely on the values; docs/operations.md lists them.
+// problemKind classifies a problem. Scripts can rely on the values; docs/operate/operations.md lists them.
 type problemKind string
 
 const (

@@ -179,7 +179,7 @@ func (n nodeStatus) dialProblem(from nodeStatus, p *quorumv1.PeerProblem) *probl
 		return newProblem(problemLostDisk, "stop it, run `skiff quorum rejoin --data-dir DIR` on its machine, and start it",
 			"the disk of %s has lost entries that it had acknowledged; it may have been restored from a backup", n.name())
 	case uint32(transport.Unauthorized):
-		return newProblem(problemCertificate, "give "+from.name()+" a certificate with its node id: see docs/security.md", "%s cannot connect to %s: %s", from.name(), n.name(), p.GetError())
+		return newProblem(problemCertificate, "give "+from.name()+" a certificate with its node id: see docs/operate/security.md", "%s cannot connect to %s: %s", from.name(), n.name(), p.GetError())
 	case uint32(transport.NotServing), uint32(transport.NotMember):
 		return nil
 	}

@@ -172,7 +172,7 @@ func TestEveryMentionedCommandExists(t *testing.T) {
 
 // TestEveryDocumentedCommandParses checks the documents that operators copy commands from.
 func TestEveryDocumentedCommandParses(t *testing.T) {
-	for _, doc := range []string{"README.md", "docs/restore.md", "docs/operations.md", "docs/security.md"} {
+	for _, doc := range []string{"README.md", "docs/operate/recovery.md", "docs/operate/operations.md", "docs/operate/security.md"} {
 		data, err := os.ReadFile(filepath.Join("../../..", doc))
 		if err != nil {
 			t.Fatal(err)

@@ -55,7 +55,7 @@ func TestRestoreValidatesTheFileFirst(t *testing.T) {
 	flipped := bytes.Clone(sound)
 	flipped[len(flipped)/2] ^= 1
 	newer := bytes.Clone(sound)
-	newer[11] = 9 // the version, docs/formats/snapshot.md
+	newer[11] = 9 // the version, docs/internals/formats/snapshot.md
 	for name, c := range map[string]struct {
 		data []byte
 		says string

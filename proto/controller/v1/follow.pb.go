@@ -305,7 +305,7 @@ func (x *SnapshotBegin) GetSizeBytes() int64 {
 	return 0
 }
 
-// SnapshotBytes is a piece of the snapshot stream (docs/formats/snapshot.md).
+// SnapshotBytes is a piece of the snapshot stream (docs/internals/formats/snapshot.md).
 type SnapshotBytes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// data of the piece.

@@ -6,7 +6,7 @@
 // 	protoc        (unknown)
 // source: metadata/v1/record.proto
 
-// The field numbers of Record are fixed for all kinds, present and planned, in docs/formats/metadata-log.md.
+// The field numbers of Record are fixed for all kinds, present and planned, in docs/internals/formats/metadata-log.md.
 
 package metadatav1
 

@@ -1092,7 +1092,7 @@ func (x *ReadMetadataRequest) GetAsOf() *AsOf {
 	return nil
 }
 
-// ReadMetadataResponse is a piece of a snapshot (docs/formats/snapshot.md).
+// ReadMetadataResponse is a piece of a snapshot (docs/internals/formats/snapshot.md).
 type ReadMetadataResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// data of the piece.

@@ -774,7 +774,7 @@ func (x *EntriesRequest) GetNext() int64 {
 // EntriesResponse carries one block of entries. The stream ends early if the node has no more.
 type EntriesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// frame is an encoded block with its checksum (docs/formats/history.md). It may extend beyond the requested
+	// frame is an encoded block with its checksum (docs/internals/formats/history.md). It may extend beyond the requested
 	// range.
 	Frame         []byte `protobuf:"bytes,1,opt,name=frame,proto3" json:"frame,omitempty"`
 	unknownFields protoimpl.UnknownFields

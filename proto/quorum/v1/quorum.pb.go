@@ -1061,7 +1061,7 @@ type PeerProblem struct {
 	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// age_ms is the time since the first of the consecutive failures.
 	AgeMs int64 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	// handshake_result is the number in docs/formats/raft-transport.md, or 0 if there was no handshake.
+	// handshake_result is the number in docs/internals/formats/raft-transport.md, or 0 if there was no handshake.
 	HandshakeResult uint32 `protobuf:"varint,4,opt,name=handshake_result,json=handshakeResult,proto3" json:"handshake_result,omitempty"`
 	// failure classifies error.
 	Failure       DialFailure `protobuf:"varint,5,opt,name=failure,proto3,enum=quorum.v1.DialFailure" json:"failure,omitempty"`
@@ -2173,7 +2173,7 @@ func (x *ProveAddressRequest) GetNonce() []byte {
 	return nil
 }
 
-// ProveAddressResponse is described in docs/formats/quorum-meta.md.
+// ProveAddressResponse is described in docs/internals/formats/quorum-meta.md.
 type ProveAddressResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// public_key is the Ed25519 key whose hash is the node's directory id.

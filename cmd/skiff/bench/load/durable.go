@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The workloads in this file measure what a durable topic costs (docs/performance.md).
+// The workloads in this file measure what a durable topic costs (docs/operate/performance.md).
 
 const (
 	// oneRecordBatchBytes is a batch size that holds one record of 1 KiB, and not two.
