@@ -151,7 +151,7 @@ func TestEveryMentionedCommandExists(t *testing.T) {
 			}
 		}
 	}
-	for _, dir := range []string{"brokerd", "cmd", "fsm", "quorum"} {
+	for _, dir := range []string{"brokerd", "cmd", "fsm", "internal", "quorum"} {
 		err := filepath.WalkDir(filepath.Join("../../..", dir), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() && entry.Name() == "testdata" {
 				return fs.SkipDir
