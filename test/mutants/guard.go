@@ -53,7 +53,7 @@ var node = Suite{
 	Name: "node", Package: "./quorum",
 	Edits: []Edit{
 		{
-			File: "quorum/fastfailover.go",
+			File: "quorum/election_fastfailover.go",
 			Old:  "(s.unchanged(o) || s.refused(o))",
 			New:  "(s.unchanged(o) || s.refused(o) && !mutated(\"refusal\"))",
 		},

@@ -5,12 +5,12 @@ var rollback = Suite{
 	Name: "rollback", Package: "./brokerd/brokerdtest",
 	Edits: []Edit{
 		unless("quorum/leadership.go", "if leading && %s {", "m.isColdStart()", "wait"),
-		unless("quorum/coldstart.go", "|| %s)", "len(reports) == 0", "fenced"),
-		unless("quorum/divergence.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
-		either("quorum/divergence.go", "|| %s {", "m.history.log() == nil", "history"),
+		unless("quorum/rollback_coldstart.go", "|| %s)", "len(reports) == 0", "fenced"),
+		unless("quorum/rollback_divergence.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
+		either("quorum/rollback_divergence.go", "|| %s {", "m.history.log() == nil", "history"),
 		unless("quorum/rpc/follow.go", "if %s &&", "f.unchecked != nil", "stream"),
 		unless("quorum/bootstrap/recover_majority.go", "} else if %s {", "controllers[i] >= 0", "witness"),
-		unless("quorum/superseded.go", "if %s ||", "m.outlives(by)", "majority"),
+		unless("quorum/successor.go", "if %s ||", "m.outlives(by)", "majority"),
 	},
 	Mutants: []Mutant{
 		{Name: "a cold start without the brokers' positions", Switches: []string{"wait"}, Test: "TestRolledBackQuorumReusesNoOffset"},
