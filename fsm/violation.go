@@ -4,7 +4,7 @@ import "fmt"
 
 // Violation is the error for an invalid record or image.
 type Violation struct {
-	// Invariant is the number in ARCHITECTURE.md. It is 0 for other problems, such as a malformed record.
+	// Invariant is the number in docs/internals/invariants.md. It is 0 for other problems, such as a malformed record.
 	Invariant int
 	// Object names the invalid object, for example "partition foo-0".
 	Object string

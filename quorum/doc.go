@@ -8,7 +8,7 @@
 //
 // # Concurrency
 //
-// member.run starts the background goroutines, and ARCHITECTURE.md lists them. Images are immutable. Only Raft's FSM
+// member.run starts the background goroutines, and docs/internals/goroutines.md lists them. Images are immutable. Only Raft's FSM
 // goroutine stores the pointer to the current one, and any goroutine may load it. No mutex is held across a wait, a
 // disk sync or a network call.
 //

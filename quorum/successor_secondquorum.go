@@ -66,7 +66,7 @@ func (m *member) outlives(by transport.Successor) bool {
 	m.successorHint.set() // keeps confirmSuccessor checking until the second quorum is gone
 	if suppressed, due := m.successorLog.Allow("second quorum"); due {
 		m.logger.Error("the cluster has a second quorum; this one keeps running", "address", by.Address, "lineage", by.Lineage.String(),
-			"suppressed", suppressed, "fix", `stop one of them; see "Two quorums" in docs/operate/operations.md`)
+			"suppressed", suppressed, "fix", `stop one of them; see "Two quorums" in docs/operate/recovery.md`)
 	}
 	return true
 }

@@ -31,7 +31,7 @@
 //
 // # Invariants
 //
-// The numbers are those of ARCHITECTURE.md.
+// The numbers are those of docs/internals/invariants.md.
 //
 //	I12  Every member of the maximal ISR has reached the high watermark, which never falls within a leader epoch.
 //	I13  An acks=all record is acknowledged only when all ISR members, at least min.insync.replicas, have it.

@@ -1,4 +1,4 @@
-// Package invariants supports run-time checks of the numbered invariants in ARCHITECTURE.md (ADR 0052).
+// Package invariants supports run-time checks of the numbered invariants in docs/internals/invariants.md (ADR 0052).
 //
 // The checks run only in builds with the tag "invariants": tests, the simulator and torture runs. Each package keeps
 // its checks in invariants.go and calls them like this, so that the compiler removes them from releases:
@@ -17,7 +17,7 @@ const Marker = "invariant violated"
 
 // Violation is the value that a failed check panics with.
 type Violation struct {
-	// Invariant is the number in ARCHITECTURE.md.
+	// Invariant is the number in docs/internals/invariants.md.
 	Invariant int
 	Detail    string
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -28,14 +29,18 @@ var kafkaTools = flag.String("kafka-tools", "", "directory with the jars of Kafk
 // kafkaToolSection needs Java. Without -kafka-tools, a Go client sends the same requests.
 const kafkaToolSection = "Use Kafka's quorum tool"
 
-// TestOperationsPage creates the situations of docs/operate/operations.md and follows the page. The scenarios mostly wait for
+// TestOperationsPage creates the situations of the pageFiles and follows the pages. The scenarios mostly wait for
 // timers, so all run at once, each on its own cluster.
 func TestOperationsPage(t *testing.T) {
-	document, err := os.ReadFile(pageFile)
-	if err != nil {
-		t.Fatal(err)
+	var p page
+	for _, file := range pageFiles {
+		document, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _, _ := strings.Cut(string(document), restoreHeading)
+		p = append(p, parsePage(text)...)
 	}
-	p := parsePage(string(document))
 	scenarios := map[string]func(*operator){
 		"brokers": (*operator).manageBrokers, "voters": (*operator).changeVoters, "disks": (*operator).loseDisks,
 		"kubernetes": (*operator).joinAndMove, "kafka": (*operator).useKafkaRequests,
@@ -57,14 +62,14 @@ func TestOperationsPage(t *testing.T) {
 				return repeated
 			}
 			for _, c := range alwaysRepeated(run) {
-				t.Errorf("%s:%d failed at its first attempt on %d clusters; correct the command, or add a wait to the page: %s", pageFile, c.line, scenarioRunsMax, c.text)
+				t.Errorf("%s, line %d, failed at its first attempt on %d clusters; correct the command, or add a wait to the page: %s", c.section, c.line, scenarioRunsMax, c.text)
 			}
 		})
 	}
 	running.Wait()
 	if int(finished.Load()) == len(scenarios) {
 		for _, command := range p.missed(kafkaToolSection) {
-			t.Errorf("no scenario runs %s:%s", pageFile, command)
+			t.Errorf("no scenario runs line %s", command)
 		}
 	}
 }
@@ -126,7 +131,7 @@ func (o *operator) manageBrokers() {
 	seeds := []string{o.address("b1"), o.address("b2")}
 	load := harness.StartLoad(o.t, seeds, "orders", 3, 50)
 	o.run("cp b1.properties broker.properties")
-	for _, section := range []string{"Configuration", "Upgrade", "Check the health", "Backup"} {
+	for _, section := range []string{"Configuration", "Install the new build", "Raise the level", "Check the health", "Backup"} {
 		o.follow(section)
 	}
 	o.machine = "b2"
@@ -173,6 +178,7 @@ func (o *operator) changeVoters() {
 func (o *operator) loseDisks() {
 	o.initQuorum("")
 	o.loseDisk("c3")
+	o.follow("Recovery")
 	o.follow("Lose a quorum disk")
 	o.awaitVoters("c1", "c2", "c3")
 

@@ -19,8 +19,11 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// pageFile holds the commands that TestOperationsPage runs.
-const pageFile = "../../docs/operate/operations.md"
+// pageFiles hold the commands that TestOperationsPage runs.
+var pageFiles = []string{"../../docs/operate/operations.md", "../../docs/operate/upgrade.md", "../../docs/operate/recovery.md"}
+
+// restoreHeading starts the part of recovery.md that TestRunbook in test/restore runs.
+const restoreHeading = "\n## Restore a snapshot\n"
 
 var (
 	exampleAddress = regexp.MustCompile(`(\w+)\.example:909\d`)
@@ -126,7 +129,7 @@ func (o *operator) open(section string) {
 	o.t.Helper()
 	o.pending = slices.DeleteFunc(slices.Clone(o.page), func(c *pageCommand) bool { return c.section != section })
 	if len(o.pending) == 0 {
-		o.t.Fatalf("%s has no commands under %q", pageFile, section)
+		o.t.Fatalf("%s have no commands under %q", pageFiles, section)
 	}
 }
 

@@ -16,6 +16,9 @@ import (
 // runbookFile holds the commands that these tests run.
 const runbookFile = "../../docs/operate/recovery.md"
 
+// runbookHeading starts the runbook. TestOperationsPage in test/operations runs the blocks before it.
+const runbookHeading = "## Restore a snapshot"
+
 // block is a code block of the runbook. kind says where to run it; "" means anywhere.
 type block struct {
 	kind, text string
@@ -31,8 +34,11 @@ func readRunbook(t *testing.T) []block {
 	}
 	var blocks []block
 	open := -1
-	for i, line := range strings.Split(string(data), "\n") {
+	lines := strings.Split(string(data), "\n")
+	start := slices.Index(lines, runbookHeading)
+	for i, line := range lines {
 		switch {
+		case i < start:
 		case open < 0 && strings.HasPrefix(line, "```sh"):
 			blocks = append(blocks, block{kind: strings.TrimSpace(strings.TrimPrefix(line, "```sh")), line: i + 1})
 			open = i

@@ -18,7 +18,7 @@ const (
 
 // Violation describes a failed check.
 type Violation struct {
-	// Invariant is the number in ARCHITECTURE.md, or 0 for any other check.
+	// Invariant is the number in docs/internals/invariants.md, or 0 for any other check.
 	Invariant int
 	Text      string
 	// Step and At are the event number and the virtual time of the failure.

@@ -1,4 +1,4 @@
-// Command sim runs a whole cluster in one goroutine and in virtual time. It checks the invariants of ARCHITECTURE.md
+// Command sim runs a whole cluster in one goroutine and in virtual time. It checks the invariants of docs/internals/invariants.md
 // after every step.
 //
 // The logic is the real code: the fold, the controller, broker liveness and lifecycle, and partitions with their logs.

@@ -59,7 +59,7 @@ func (s quorumStatus) voterProblems(known *nodeStatus) []*problem {
 
 // twoQuorums finds the result of a recovery that ran while the old majority was still working.
 func (s quorumStatus) twoQuorums() *problem {
-	const fix = `stop all changes, then choose one quorum: see "Two quorums" in docs/operate/operations.md`
+	const fix = `stop all changes, then choose one quorum: see "Two quorums" in docs/operate/recovery.md`
 	for _, n := range s.Nodes {
 		if second := n.result.status.GetSecondQuorum(); second != "" {
 			return newProblem(problemTwoQuorums, fix, "node %d reports two quorums: %s", n.ID, second)

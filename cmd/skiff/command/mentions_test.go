@@ -172,7 +172,10 @@ func TestEveryMentionedCommandExists(t *testing.T) {
 
 // TestEveryDocumentedCommandParses checks the documents that operators copy commands from.
 func TestEveryDocumentedCommandParses(t *testing.T) {
-	for _, doc := range []string{"README.md", "docs/operate/recovery.md", "docs/operate/operations.md", "docs/operate/security.md"} {
+	for doc, commandsMin := range map[string]int{
+		"README.md": 10, "docs/operate/operations.md": 10, "docs/operate/recovery.md": 10, "docs/operate/security.md": 10,
+		"docs/operate/upgrade.md": 4,
+	} {
 		data, err := os.ReadFile(filepath.Join("../../..", doc))
 		if err != nil {
 			t.Fatal(err)
@@ -194,7 +197,7 @@ func TestEveryDocumentedCommandParses(t *testing.T) {
 				}
 			}
 		}
-		if found < 10 {
+		if found < commandsMin {
 			t.Errorf("%s: only %d commands were found", doc, found)
 		}
 	}

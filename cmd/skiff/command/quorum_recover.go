@@ -44,7 +44,7 @@ The report puts every metadata offset into one class:
   unknown    no evidence; if it was written, only lost nodes or stopped brokers received it
 
 The command refuses (exit code 78) while the old quorum has a leader or can elect one. It is safe to
-interrupt and repeat. Its default --timeout is 5m. See "Lose the majority" in docs/operate/operations.md.`
+interrupt and repeat. Its default --timeout is 5m. See "Lose the majority" in docs/operate/recovery.md.`
 
 func (f *finder) quorumRecover() *cobra.Command {
 	r := &recovering{f: f}

@@ -21,7 +21,7 @@ type quorumVoter struct {
 type diagnosis struct{ cause, fix string }
 
 // recoveryPage is the runbook for lost quorum disks.
-const recoveryPage = `"Lose the majority" in docs/operate/operations.md`
+const recoveryPage = `"Lose the majority" in docs/operate/recovery.md`
 
 // resumeFix is the next step for a node that has a plan which is not committed.
 const resumeFix = "repeat the same `skiff quorum init`, `skiff quorum recover` or `skiff snapshot restore`: it resumes where it stopped"

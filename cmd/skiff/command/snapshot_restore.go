@@ -38,7 +38,7 @@ func (f *finder) snapshotRestore() *cobra.Command {
 		Short: "Restore a snapshot into running, empty quorum nodes",
 		Long: `Create a new quorum from a snapshot. The nodes must be running with empty data directories. The
 whole file is validated first. The command is safe to repeat: it resumes an interrupted attempt. See
-docs/operate/recovery.md for the full procedure.
+"Restore a snapshot" in docs/operate/recovery.md for the full procedure.
 
 Without --replace, the result is a separate cluster with a new id. Use that to test a backup.
 
