@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // AdoptConfig configures `skiff broker adopt`, which attaches a stopped broker to a different quorum.
@@ -66,7 +67,7 @@ type PutReplica struct {
 }
 
 // PlanAdoption computes an adoption without changing anything. The directories stay locked until Close. It returns a
-// *RefusedError if the adoption is not allowed.
+// refusal (exit.CodeRefused) if the adoption is not allowed.
 func PlanAdoption(cfg AdoptConfig) (_ *Adoption, err error) {
 	if cfg.MetadataDir == "" {
 		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], MetadataName)
@@ -179,14 +180,12 @@ func (a *Adoption) checkCluster() error {
 	theirs := a.cfg.Theirs.ClusterID()
 	switch {
 	case a.cfg.ClusterID != "" && a.cfg.ClusterID != theirs:
-		return &RefusedError{Cause: fmt.Sprintf("the quorum is cluster %s, not %s", theirs, a.cfg.ClusterID), Fix: "correct --cluster-id or --controllers"}
+		return exit.Refused("correct --cluster-id or --controllers", "the quorum is cluster %s, not %s", theirs, a.cfg.ClusterID)
 	case a.OldClusterID == "" || a.OldClusterID == theirs || a.cfg.ClusterID == theirs:
 		return nil
 	}
-	return &RefusedError{
-		Cause: fmt.Sprintf("%s belongs to cluster %s, the quorum is cluster %s", a.dirs.list[0].path, a.OldClusterID, theirs),
-		Fix:   "check --controllers; to move this broker to that cluster, add --cluster-id " + theirs,
-	}
+	return exit.Refused("check --controllers; to move this broker to that cluster, add --cluster-id "+theirs,
+		"%s belongs to cluster %s, the quorum is cluster %s", a.dirs.list[0].path, a.OldClusterID, theirs)
 }
 
 // checkComplete fails if one of the broker's directories was not given, because its diverged replicas would stay in
@@ -201,9 +200,9 @@ func (a *Adoption) checkComplete() error {
 		named = append(named, knownDirectory{ID: d.meta.DirectoryID})
 	}
 	if left := missing(known, named); len(left) > 0 {
-		return &RefusedError{
-			Cause: "the broker has other log directories: " + strings.Join(left, ", "),
-			Fix:   "pass each with --data-dir; if one is lost, first remove it from log.dirs and start the broker once",
+		return &exit.Error{
+			Code: exit.CodeRefused, Cause: "the broker has other log directories: " + strings.Join(left, ", "),
+			Fix: "pass each with --data-dir; if one is lost, first remove it from log.dirs and start the broker once",
 		}
 	}
 	return nil
@@ -221,7 +220,7 @@ func (a *Adoption) readOurs() (found bool, err error) {
 	}
 	img, _, err := metadata.ReadImage(a.cfg.MetadataDir)
 	if errors.Is(err, metadata.ErrUnsupportedVersion) {
-		return false, &RefusedError{Cause: err.Error(), Fix: "use the newer version"}
+		return false, exit.Refused("use the newer version", "%v", err)
 	}
 	a.Ours = img // may be nil, which only leaves the strays without topic names
 	return true, nil

@@ -26,6 +26,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/privatefiles"
 	"github.com/skiffmq/skiff/internal/wire"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -94,15 +95,15 @@ type boundListener struct {
 }
 
 // Open loads the broker's state from disk and binds its listeners, without contacting the quorum. It returns a
-// *RefusedError if a restart cannot fix the problem.
+// refusal (exit.CodeRefused) if a restart cannot fix the problem.
 func Open(cfg Config) (_ *Broker, err error) {
 	cfg = cfg.withDefaults()
 	cfg.Topics = cfg.Topics.On(cfg.NodeID)
 	if len(cfg.Listeners) == 0 {
-		return nil, &RefusedError{Cause: "no listener is configured", Fix: "set listeners"}
+		return nil, exit.Refused("set listeners", "no listener is configured")
 	}
 	if len(cfg.Dirs) == 0 {
-		return nil, &RefusedError{Cause: "no log directory is configured", Fix: "set log.dirs"}
+		return nil, exit.Refused("set log.dirs", "no log directory is configured")
 	}
 	if cfg.MetadataDir == "" {
 		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], MetadataName)
@@ -259,11 +260,11 @@ func (b *Broker) replicaConfig() replica.Config {
 	}
 }
 
-// refuseReplicas returns a *RefusedError if a replica exists in two directories, because the operator must choose one.
+// refuseReplicas returns a refusal if a replica exists in two directories, because the operator must choose one.
 func (b *Broker) refuseReplicas(err error) error {
 	var double *replica.DoubleReplicaError
 	if errors.As(err, &double) {
-		return &RefusedError{Cause: double.Error(), Fix: "move one of the two copies out of log.dirs; " + b.directoryHint(double.ID), Err: err}
+		return &exit.Error{Code: exit.CodeRefused, Cause: double.Error(), Fix: "move one of the two copies out of log.dirs; " + b.directoryHint(double.ID), Err: err}
 	}
 	return fmt.Errorf("open replicas: %w", err)
 }
@@ -308,7 +309,7 @@ func (b *Broker) newSession() *session {
 }
 
 // Run serves until ctx is done, then shuts down cleanly and returns nil. It returns early with an error if the broker
-// fails. The error is a *RefusedError if a restart cannot fix the problem.
+// fails. The error is a refusal if a restart cannot fix the problem.
 func (b *Broker) Run(ctx context.Context) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // directory is one entry of log.dirs.
@@ -103,10 +104,8 @@ func (ds *directories) check() error {
 	byID := map[fsm.UUID]*directory{}
 	for _, d := range ds.online() {
 		if twin := byID[d.meta.directory]; twin != nil {
-			return &RefusedError{
-				Cause: fmt.Sprintf("%s and %s have the same directory id %s: one is a copy of the other", twin.meta.path, d.meta.path, d.meta.directory),
-				Fix:   "remove the copy from log.dirs",
-			}
+			return exit.Refused("remove the copy from log.dirs",
+				"%s and %s have the same directory id %s: one is a copy of the other", twin.meta.path, d.meta.path, d.meta.directory)
 		}
 		byID[d.meta.directory] = d
 		switch {
@@ -114,10 +113,8 @@ func (ds *directories) check() error {
 		case first == nil:
 			first = d
 		case first.meta.ClusterID != d.meta.ClusterID:
-			return &RefusedError{
-				Cause: fmt.Sprintf("%s belongs to cluster %s, %s to cluster %s", d.meta.path, d.meta.ClusterID, first.meta.path, first.meta.ClusterID),
-				Fix:   "remove the other cluster's directory from log.dirs",
-			}
+			return exit.Refused("remove the other cluster's directory from log.dirs",
+				"%s belongs to cluster %s, %s to cluster %s", d.meta.path, d.meta.ClusterID, first.meta.path, first.meta.ClusterID)
 		}
 	}
 	switch {
@@ -130,13 +127,13 @@ func (ds *directories) check() error {
 }
 
 // cannotStart returns the error for a required directory that is unusable. Missing permissions and a read-only file
-// system stay a *RefusedError, because a restart cannot fix them. Other disk errors may be temporary. A full disk
+// system stay a refusal, because a restart cannot fix them. Other disk errors may be temporary. A full disk
 // keeps its error too, so that the caller of Open can wait for space.
 func (d *directory) cannotStart(why string) error {
 	if errors.Is(d.failed, fs.ErrPermission) || errors.Is(d.failed, syscall.ENOTDIR) || errors.Is(d.failed, syscall.EROFS) || disk.IsFull(d.failed) {
 		return d.failed
 	}
-	// Do not wrap d.failed: it is a *RefusedError, which would prevent a restart.
+	// Do not wrap d.failed: it is a refusal, which would prevent a restart.
 	return fmt.Errorf("log directory %s is offline, and %s: %w: %s", d.path, why, replica.ErrStorage, d.failed.Error())
 }
 

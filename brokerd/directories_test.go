@@ -13,6 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // paths returns paths of directories that do not exist yet.
@@ -50,8 +51,8 @@ func reopened(t *testing.T, dirs []string) (*directories, error) {
 
 func wantRefused(t *testing.T, err error, words ...string) {
 	t.Helper()
-	var refused *RefusedError
-	if !errors.As(err, &refused) || refused.Fix == "" {
+	var refused *exit.Error
+	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || refused.Fix == "" {
 		t.Fatalf("want a refusal with a next step, got %v", err)
 	}
 	for _, w := range words {

@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/privatefiles"
 )
 
@@ -27,20 +28,6 @@ const (
 	cleanFormat  = 1
 	metaBytesMax = 64 << 10
 )
-
-// RefusedError means that the broker must not run with this configuration and data. A restart does not help.
-type RefusedError struct {
-	// Cause states the problem in one line, with the file and values. Fix is the operator's next step.
-	Cause, Fix string
-	// Err is the underlying error, or nil.
-	Err error
-}
-
-// Error returns the cause.
-func (e *RefusedError) Error() string { return e.Cause }
-
-// Unwrap returns the underlying error.
-func (e *RefusedError) Unwrap() error { return e.Err }
 
 // meta is the identity of a log directory, like Kafka's meta.properties.
 type meta struct {
@@ -60,7 +47,7 @@ type meta struct {
 // openMeta reads the identity of dir. For an empty directory it creates one and sets fresh.
 func openMeta(dir string, nodeID int32) (m *meta, fresh bool, err error) {
 	if err := disk.MkdirAll(dir); err != nil {
-		return nil, false, &RefusedError{Cause: fmt.Sprintf("cannot create the data directory %s: %v", dir, err), Fix: privatefiles.MakeWritableHint() + "; or set log.dirs", Err: err}
+		return nil, false, exit.Refused(privatefiles.MakeWritableHint()+"; or set log.dirs", "cannot create the data directory %s: %w", dir, err)
 	}
 	m, err = readMeta(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,7 +66,7 @@ func readMeta(dir string) (*meta, error) {
 	version, payload, err := disk.ReadSealed(m.path, metaMagic, metaBytesMax)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, &RefusedError{Cause: fmt.Sprintf("%s is missing: %s is not a broker's data directory", m.path, dir), Fix: "use a directory from the broker's log.dirs", Err: err}
+		return nil, &exit.Error{Code: exit.CodeRefused, Cause: fmt.Sprintf("%s is missing: %s is not a broker's data directory", m.path, dir), Fix: "use a directory from the broker's log.dirs", Err: err}
 	case err != nil:
 		return nil, refuseMeta(m.path, err)
 	}
@@ -101,7 +88,7 @@ func StoredClusterID(dirs []string) string {
 }
 
 func refuseMeta(path string, err error) error {
-	return &RefusedError{Cause: fmt.Sprintf("%s: %v", path, err), Fix: "restore the file from a backup, or start with an empty directory and let the replicas be copied again", Err: err}
+	return exit.Refused("restore the file from a backup, or start with an empty directory and let the replicas be copied again", "%s: %w", path, err)
 }
 
 func (m *meta) parse(payload []byte) error {
@@ -119,10 +106,8 @@ func (m *meta) parse(payload []byte) error {
 
 func (m *meta) checkNode(nodeID int32) error {
 	if m.NodeID != nodeID {
-		return &RefusedError{
-			Cause: fmt.Sprintf("%s belongs to broker %d, this process is configured as broker %d", m.path, m.NodeID, nodeID),
-			Fix:   fmt.Sprintf("set node.id=%d, or log.dirs to the directory of broker %d", m.NodeID, nodeID),
-		}
+		return exit.Refused(fmt.Sprintf("set node.id=%d, or log.dirs to the directory of broker %d", m.NodeID, nodeID),
+			"%s belongs to broker %d, this process is configured as broker %d", m.path, m.NodeID, nodeID)
 	}
 	return nil
 }
@@ -131,10 +116,8 @@ func (m *meta) checkNode(nodeID int32) error {
 func (m *meta) create(dir string, nodeID int32) (*meta, error) {
 	for _, sub := range []string{stray.PartitionsDir, stray.Dir} {
 		if entries, err := os.ReadDir(filepath.Join(dir, sub)); err == nil && len(entries) > 0 {
-			return nil, &RefusedError{
-				Cause: fmt.Sprintf("%s is missing but %s holds replicas: the directory has lost its identity", m.path, filepath.Join(dir, sub)),
-				Fix:   "mount the volume that has the file, or move the directory away and start with an empty one",
-			}
+			return nil, exit.Refused("mount the volume that has the file, or move the directory away and start with an empty one",
+				"%s is missing but %s holds replicas: the directory has lost its identity", m.path, filepath.Join(dir, sub))
 		}
 	}
 	m.NodeID, m.directory = nodeID, fsm.RandomUUID(rand.Reader)
@@ -158,10 +141,8 @@ func (m *meta) pin(clusterID string) error {
 }
 
 func (m *meta) otherCluster(clusterID string) error {
-	return &RefusedError{
-		Cause: fmt.Sprintf("%s belongs to cluster %s, the quorum is cluster %s", m.path, m.ClusterID, clusterID),
-		Fix:   "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster",
-	}
+	return exit.Refused("correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster",
+		"%s belongs to cluster %s, the quorum is cluster %s", m.path, m.ClusterID, clusterID)
 }
 
 func (m *meta) save() error {
@@ -171,7 +152,7 @@ func (m *meta) save() error {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
 	if err := disk.WriteSealed(m.path, metaMagic, m.format(), append(payload, '\n')); err != nil {
-		return &RefusedError{Cause: fmt.Sprintf("cannot write %s: %v", m.path, err), Fix: privatefiles.MakeWritableHint(), Err: err}
+		return exit.Refused(privatefiles.MakeWritableHint(), "cannot write %s: %w", m.path, err)
 	}
 	return nil
 }

@@ -3,9 +3,9 @@ package brokerd
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // storeLevel writes the cluster's level of skiff.version into the meta file of every online directory. An older build
@@ -68,11 +68,11 @@ func refuseNewer(path string, version uint32, payload []byte) error {
 	var file meta
 	if json.Unmarshal(payload, &file) == nil {
 		if err := fsm.CheckReadable(file.Level); err != nil {
-			return &RefusedError{Cause: fmt.Sprintf("%s %v; nothing was touched", path, err), Fix: fix}
+			return exit.Refused(fix, "%s %v; nothing was touched", path, err)
 		}
 	}
 	if version > metaFormat {
-		return &RefusedError{Cause: fmt.Sprintf("%s has format %d, but this version supports only up to %d", path, version, metaFormat), Fix: fix}
+		return exit.Refused(fix, "%s has format %d, but this version supports only up to %d", path, version, metaFormat)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestRaisedLevelChangesTheFileVersionAndKeepsTheBootMark(t *testing.T) {
@@ -38,8 +39,8 @@ func TestDirectoryOfANewerLevelIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := openDirectories([]string{dir}, dir, 1)
-	var refused *RefusedError
-	if want := fmt.Sprintf("needs skiff.version >= %d", fsm.NewestLevel+1); !errors.As(err, &refused) || !strings.Contains(refused.Cause, want) {
+	var refused *exit.Error
+	if want := fmt.Sprintf("needs skiff.version >= %d", fsm.NewestLevel+1); !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, want) {
 		t.Errorf("got %v, want a refusal with %q", err, want)
 	}
 	if files, err := os.ReadDir(dir); len(files) != 1 {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/privatefiles"
 )
 
@@ -19,11 +20,11 @@ func lockDirectory(dir string) (*os.File, error) {
 	path := filepath.Join(dir, lockFile)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, &RefusedError{Cause: fmt.Sprintf("cannot lock the data directory: %v", err), Fix: privatefiles.MakeWritableHint(), Err: err}
+		return nil, exit.Refused(privatefiles.MakeWritableHint(), "cannot lock the data directory: %w", err)
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		err = &RefusedError{Cause: fmt.Sprintf("another process uses %s", dir), Fix: "stop it, or set log.dirs to another directory", Err: err}
+		err = &exit.Error{Code: exit.CodeRefused, Cause: fmt.Sprintf("another process uses %s", dir), Fix: "stop it, or set log.dirs to another directory", Err: err}
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -232,7 +233,7 @@ func (b *Broker) adoptCommand() string {
 	return fmt.Sprintf("skiff broker adopt --data-dir %s --controllers %s --dry-run", strings.Join(b.cfg.Dirs, " --data-dir "), strings.Join(b.cfg.Controllers, ","))
 }
 
-// refuseMetadata converts the metadata errors that a restart cannot fix into a *RefusedError.
+// refuseMetadata converts the metadata errors that a restart cannot fix into a refusal.
 func (b *Broker) refuseMetadata(err error) error {
 	var foreign *metadata.ForeignLineageError
 	var cluster *metadata.ClusterError
@@ -243,15 +244,15 @@ func (b *Broker) refuseMetadata(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &foreign):
-		return &RefusedError{Cause: foreign.Error(), Fix: foreignFix, Err: err}
+		return &exit.Error{Code: exit.CodeRefused, Cause: foreign.Error(), Fix: foreignFix, Err: err}
 	case errors.As(err, &cluster):
-		return &RefusedError{Cause: cluster.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
+		return &exit.Error{Code: exit.CodeRefused, Cause: cluster.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
 	case errors.Is(err, metadata.ErrUnsupportedVersion):
-		return &RefusedError{Cause: err.Error(), Fix: "start the newer version again", Err: err}
+		return exit.Refused("start the newer version again", "%w", err)
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
-		return &RefusedError{Cause: err.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
+		return exit.Refused("correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", "%w", err)
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND:
-		return &RefusedError{Cause: fmt.Sprintf("the quorum does not continue this broker's metadata: %v", err), Fix: foreignFix, Err: err}
+		return exit.Refused(foreignFix, "the quorum does not continue this broker's metadata: %w", err)
 	case errors.As(err, &disk):
 		return fmt.Errorf("the metadata log failed: %w: %w", replica.ErrStorage, err)
 	default:

@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -227,22 +228,19 @@ func (s *session) tryRegister(ctx context.Context) (*controllerv1.RegisterRespon
 // classifyError decides whether to retry a failed registration. A duplicate broker id is retried until the deadline,
 // because the other process may have just died and its session will expire.
 func (s *session) classifyError(err error, deadline time.Time) (final error, retry bool) {
-	var refused *RefusedError
 	switch code := client.CodeOf(err); {
-	case errors.As(err, &refused):
+	case exit.CodeOf(err) == exit.CodeRefused:
 		return err, disk.IsFull(err)
 	case code == controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION:
 		if time.Now().Before(deadline) {
 			return nil, true
 		}
-		return &RefusedError{
-			Cause: fmt.Sprintf("broker %d conflicts with a running broker: %v", s.nodeID, err),
-			Fix:   "stop the other process, or give this one its own node.id, log.dirs and advertised.listeners", Err: err,
-		}, false
+		return exit.Refused("stop the other process, or give this one its own node.id, log.dirs and advertised.listeners",
+			"broker %d conflicts with a running broker: %w", s.nodeID, err), false
 	case code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
-		return &RefusedError{Cause: err.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}, false
+		return exit.Refused("correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", "%w", err), false
 	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, code == controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION:
-		return &RefusedError{Cause: fmt.Sprintf("the controller refuses broker %d: %v", s.nodeID, err), Fix: "resolve the cause above, then restart the broker", Err: err}, false
+		return exit.Refused("resolve the cause above, then restart the broker", "the controller refuses broker %d: %w", s.nodeID, err), false
 	default:
 		return nil, true
 	}

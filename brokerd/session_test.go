@@ -2,7 +2,6 @@ package brokerd
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -248,8 +248,8 @@ func TestRefusedRegistrations(t *testing.T) {
 					return nil, &client.Error{Code: c.code, Message: "because"}
 				}}
 				err := converse(t, d, func(*session) { time.Sleep(30 * time.Second) })
-				var refused *RefusedError
-				if errors.As(err, &refused) != c.final {
+				refused, final := exit.AsRefused(err)
+				if final != c.final {
 					t.Fatalf("ended with %v", err)
 				}
 				if c.final && (!strings.Contains(refused.Cause, c.want) || refused.Fix == "") {

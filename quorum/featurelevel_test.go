@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum"
@@ -58,8 +59,8 @@ func TestInitChoosesALevelThatEveryVoterSupports(t *testing.T) {
 				quorum.ReportOlderBuild(cfg)
 			}
 		})
-		var refused *bootstrap.RefusedError
-		if err := initAtLevel(t, c, fsm.Level2); !errors.As(err, &refused) || !strings.Contains(refused.Cause, "node 103") {
+		var refused *exit.Error
+		if err := initAtLevel(t, c, fsm.Level2); !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, "node 103") {
 			t.Fatalf("init at level 2: %v, want a refusal that names node 103", err)
 		}
 		c.Init()

@@ -20,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // jbod is a cluster of three brokers, of which the first has two log directories.
@@ -347,8 +348,8 @@ func TestAReplicaInTwoDirectoriesIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = j.TryStart(j.Brokers[0])
-		var refused *brokerd.RefusedError
-		if !errors.As(err, &refused) || !strings.Contains(refused.Cause, replicas[0]) || !strings.Contains(refused.Cause, copied) || !strings.HasSuffix(refused.Fix, j.dirs[0]) {
+		var refused *exit.Error
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, replicas[0]) || !strings.Contains(refused.Cause, copied) || !strings.HasSuffix(refused.Fix, j.dirs[0]) {
 			t.Fatalf("started: %v, %+v", err, refused)
 		}
 		if err := os.Remove(copied); err != nil {

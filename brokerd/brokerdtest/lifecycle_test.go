@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -192,8 +192,8 @@ func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
 		twin := c.Twin(c.Brokers[0])
 		c.Start(twin)
 		err := c.Ended(twin)
-		var refused *brokerd.RefusedError
-		if !errors.As(err, &refused) || !strings.Contains(refused.Cause, "broker 1 conflicts with a running broker") || refused.Fix == "" {
+		var refused *exit.Error
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, "broker 1 conflicts with a running broker") || refused.Fix == "" {
 			t.Fatalf("the second holder of an id ends with %v", err)
 		}
 		c.AwaitReady()
@@ -213,8 +213,8 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 		moved := other.Adopt(b)
 		other.Start(moved)
 		err := other.Ended(moved)
-		var refused *brokerd.RefusedError
-		if !errors.As(err, &refused) || !strings.Contains(refused.Cause, c.Image().ClusterID()) || !strings.Contains(refused.Cause, other.Image().ClusterID()) {
+		var refused *exit.Error
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, c.Image().ClusterID()) || !strings.Contains(refused.Cause, other.Image().ClusterID()) {
 			t.Fatalf("a broker of another cluster ends with %v", err)
 		}
 	})

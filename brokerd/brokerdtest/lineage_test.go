@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
@@ -95,8 +96,8 @@ func TestAForeignLineageIsAdoptedByHand(t *testing.T) {
 		second := c.Image()
 		for _, b := range c.Brokers {
 			err := c.Ended(b)
-			var refused *brokerd.RefusedError
-			if !errors.As(err, &refused) || !strings.Contains(refused.Cause, first.Lineage().ID.String()) || !strings.Contains(refused.Cause, second.Lineage().ID.String()) ||
+			var refused *exit.Error
+			if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, first.Lineage().ID.String()) || !strings.Contains(refused.Cause, second.Lineage().ID.String()) ||
 				!strings.Contains(refused.Fix, "skiff broker adopt --data-dir "+b.Dir) {
 				t.Fatalf("I19: a broker of another lineage ends with %v, %+v", err, refused)
 			}
@@ -187,8 +188,8 @@ func TestAnotherClusterIsNotAdoptedByTheWay(t *testing.T) {
 		c.DestroyQuorum()
 		theirs := c.RestoreElsewhere(saved).ClusterID
 		_, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
-		var refused *brokerd.RefusedError
-		if !errors.As(err, &refused) || !strings.Contains(refused.Cause, ours) || !strings.Contains(refused.Cause, theirs) || !strings.Contains(refused.Fix, "--cluster-id "+theirs) {
+		var refused *exit.Error
+		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, ours) || !strings.Contains(refused.Cause, theirs) || !strings.Contains(refused.Fix, "--cluster-id "+theirs) {
 			t.Fatalf("%v, %+v", err, refused)
 		}
 		if _, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image(), ClusterID: ours}); err == nil {
@@ -219,8 +220,8 @@ func TestAQuorumThatWasInitialisedAgainIsNamedAsTheCause(t *testing.T) {
 		if _, err := bootstrap.Init(t.Context(), c.Quorum.Voters(), options); err != nil {
 			t.Fatal(err)
 		}
-		var refused *brokerd.RefusedError
-		if err := c.Ended(c.Brokers[0]); !errors.As(err, &refused) || strings.Contains(refused.Cause, "restore") ||
+		var refused *exit.Error
+		if err := c.Ended(c.Brokers[0]); !errors.As(err, &refused) || refused.Code != exit.CodeRefused || strings.Contains(refused.Cause, "restore") ||
 			!strings.Contains(refused.Cause, "initialised separately") || !strings.Contains(refused.Fix, "docs/operate/recovery.md") {
 			t.Fatalf("the broker exited with %v", err)
 		}

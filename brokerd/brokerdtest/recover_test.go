@@ -11,6 +11,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
@@ -23,8 +24,8 @@ func recoverQuorum(t *testing.T, c *brokerdtest.Cluster, voters []bootstrap.Vote
 
 func wantRefusal(t *testing.T, err error, text string) {
 	t.Helper()
-	var refused *bootstrap.RefusedError
-	if !errors.As(err, &refused) || !strings.Contains(refused.Cause, text) {
+	var refused *exit.Error
+	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, text) {
 		t.Fatalf("got %v, want a refusal with %q", err, text)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
@@ -110,7 +111,7 @@ func returnToOriginal(t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broke
 	c.Quorum.Nodes[0].Dir = t.TempDir()
 	c.Quorum.Start(c.Quorum.Nodes[0])
 	err := c.Ended(b)
-	if refused, ok := errors.AsType[*brokerd.RefusedError](err); !ok || !strings.Contains(refused.Fix, "skiff broker adopt") {
+	if refused, ok := exit.AsRefused(err); !ok || !strings.Contains(refused.Fix, "skiff broker adopt") {
 		t.Fatalf("the broker exits with %v, want a refusal that suggests an adoption", err)
 	}
 	adoption, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestAuthorizerSettings(t *testing.T) {
@@ -35,7 +36,7 @@ func TestAuthorizerSettings(t *testing.T) {
 
 func TestOtherAuthorizerClassesAreRefused(t *testing.T) {
 	_, err := LoadBroker(brokerFlags(flagged("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer")))
-	if fix := refused(t, err, ExitUsage, "AclAuthorizer"); !strings.Contains(fix, standardAuthorizer) {
+	if fix := refused(t, err, exit.CodeUsage, "AclAuthorizer"); !strings.Contains(fix, standardAuthorizer) {
 		t.Errorf("the fix is %q", fix)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Broker is the configuration of brokerd.
@@ -93,7 +95,7 @@ type Groups struct {
 	TopicPartitions, TopicReplicas, TopicSegmentBytes int32
 }
 
-// LoadBroker reads the configuration of brokerd. The error is an [*ExitError].
+// LoadBroker reads the configuration of brokerd. The error is an [*exit.Error].
 func LoadBroker(in Input) (*Broker, error) {
 	v, err := Load(RoleBroker, in)
 	if err != nil {
@@ -131,7 +133,7 @@ func (v *Values) broker() (*Broker, error) {
 		Groups:                    v.groups(),
 	}
 	if len(b.BootstrapServers) == 0 {
-		return nil, Usage("set it to host:port of the quorum nodes (or --controllers)", "configuration: controller.quorum.bootstrap.servers is missing")
+		return nil, exit.Usage("set it to host:port of the quorum nodes (or --controllers)", "configuration: controller.quorum.bootstrap.servers is missing")
 	}
 	if err := b.readDirectories(v); err != nil {
 		return nil, err
@@ -193,7 +195,7 @@ func (b *Broker) readDirectories(v *Values) (err error) {
 		return err
 	}
 	if len(b.LogDirs) == 0 {
-		return Usage("set log.dirs (or --data)", "configuration: log.dirs is missing")
+		return exit.Usage("set log.dirs (or --data)", "configuration: log.dirs is missing")
 	}
 	if err := v.checkDistinct(b.LogDirs); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	kgosasl "github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -28,11 +29,11 @@ type Client struct {
 func (c *Client) ProtocolID() int32 { return protocolIDs[c.Protocol] }
 
 // LoadClient reads a file with Kafka's client keys, and the certificates that it names. It ignores keys that do not
-// concern security, because producers and consumers often share the file. The error is an [*ExitError].
+// concern security, because producers and consumers often share the file. The error is an [*exit.Error].
 func LoadClient(path string) (*Client, error) {
 	c, err := readClient(path)
 	if err != nil {
-		return nil, &ExitError{Code: ExitUsage, Cause: fmt.Sprintf("--command-config %s: %v", path, err), Fix: "correct the file; docs/operate/security.md has examples", Err: err}
+		return nil, &exit.Error{Code: exit.CodeUsage, Cause: fmt.Sprintf("--command-config %s: %v", path, err), Fix: "correct the file; docs/operate/security.md has examples", Err: err}
 	}
 	return c, nil
 }
@@ -97,7 +98,7 @@ func (c *Client) openTLS(path string, values map[string]string) error {
 	case settings.Key.IsSet():
 		c.QuorumTLS = store
 	case c.BrokerTLS != nil || mode == "required":
-		c.QuorumError = Usage("add ssl.keystore.location to it, or controller.tls=off if the quorum has no TLS. The topic, group, config and acl commands also work with only --bootstrap-server",
+		c.QuorumError = exit.Usage("add ssl.keystore.location to it, or controller.tls=off if the quorum has no TLS. The topic, group, config and acl commands also work with only --bootstrap-server",
 			"the quorum accepts only client certificates, and %s has none", path)
 	}
 	return nil

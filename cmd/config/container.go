@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // CombinedVariable is set in the environment of the processes of a container that runs both roles.
@@ -45,7 +47,7 @@ type containerLoader struct {
 }
 
 // LoadContainer reads the variables and files that the apache/kafka and bitnami/kafka images accept, and fills in defaults for a
-// single node. It looks for mounted files and volumes below root, which is "/" except in tests. The error is an [*ExitError].
+// single node. It looks for mounted files and volumes below root, which is "/" except in tests. The error is an [*exit.Error].
 func LoadContainer(root string, environ []string) (*Container, error) {
 	l := &containerLoader{root: root, settings: make(map[string]Setting)}
 	if err := l.readMountedFile(); err != nil {
@@ -96,7 +98,7 @@ func (l *containerLoader) warn(warning string) {
 }
 
 func (l *containerLoader) invalid(key, reason, fix string) error {
-	return Usage(fix, "configuration: %s = %q (%s): %s", key, l.value(key), l.settings[key].Source, reason)
+	return exit.Usage(fix, "configuration: %s = %q (%s): %s", key, l.value(key), l.settings[key].Source, reason)
 }
 
 func (l *containerLoader) resolveRoles() error {

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // containerPrefixes are the prefixes of configuration variables, in ascending precedence. KAFKA_CFG_ is Bitnami's.
@@ -91,10 +93,10 @@ func (v variable) setting(root string) (Setting, error) {
 	if inFile {
 		data, err := readBounded(v.value)
 		if err != nil {
-			return s, Usage("mount the file and make it readable for the container's user", "configuration: %s: %v", v.name, err)
+			return s, exit.Usage("mount the file and make it readable for the container's user", "configuration: %s: %v", v.name, err)
 		}
 		if s.Value = strings.TrimSpace(string(data)); s.Value == "" {
-			return s, Usage("write the value into the file", "configuration: %s: %s is empty", v.name, v.value)
+			return s, exit.Usage("write the value into the file", "configuration: %s: %s is empty", v.name, v.value)
 		}
 	}
 	switch s.Key {

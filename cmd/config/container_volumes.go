@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // The directories in which the images of Apache, Bitnami and Skiff keep data. Skiff's comes last because it is always a volume.
@@ -28,7 +30,7 @@ func (l *containerLoader) readMountedFile() error {
 		}
 		path := filepath.Join(l.root, dir, "server.properties")
 		if _, err := os.Stat(path); err != nil {
-			return Usage("check the host path of the mount, or remove the directory", "%s exists but has no readable server.properties: %v", dir, err)
+			return exit.Usage("check the host path of the mount, or remove the directory", "%s exists but has no readable server.properties: %v", dir, err)
 		}
 		settings, err := readFile(path)
 		for _, s := range settings {
@@ -43,7 +45,7 @@ func (l *containerLoader) readMountedFile() error {
 func (l *containerLoader) resolveDirectories() error {
 	mounts, err := os.ReadFile(filepath.Join(l.root, "proc/self/mounts"))
 	if err != nil {
-		return Failed("outside a Linux container, use `skiff up`", "list the volumes: %v", err)
+		return exit.Failed("outside a Linux container, use `skiff up`", "list the volumes: %v", err)
 	}
 	// Existing data comes first, so that mounting another volume never hides it.
 	at := slices.IndexFunc(dataDirectories, func(dir string) bool {
@@ -59,8 +61,8 @@ func (l *containerLoader) resolveDirectories() error {
 
 	for _, dir := range splitList(l.value("log.dirs") + "," + l.value("metadata.log.dir")) {
 		if pathExists(l.root, dir, "meta.properties") {
-			return &ExitError{
-				Code: ExitRefused, Cause: dir + " contains data of Apache Kafka, which Skiff cannot read; nothing was changed",
+			return &exit.Error{
+				Code: exit.CodeRefused, Cause: dir + " contains data of Apache Kafka, which Skiff cannot read; nothing was changed",
 				Fix: "mount an empty volume, and copy the topics with a Kafka client",
 			}
 		}

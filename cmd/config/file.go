@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // fileBytesMax bounds a configuration file; Kafka's own example has 7 KB.
@@ -28,18 +30,18 @@ func readFiles(paths []string) ([]Setting, error) {
 // defaults could join the wrong cluster.
 func readFile(path string) ([]Setting, error) {
 	if path == "" {
-		return nil, Usage("pass a file name, or omit --config", "--config is empty")
+		return nil, exit.Usage("pass a file name, or omit --config", "--config is empty")
 	}
 	data, err := readBounded(path)
 	if err != nil {
-		return nil, &ExitError{Code: ExitUsage, Cause: fmt.Sprintf("configuration file: %v", err), Fix: "pass the path of a readable file to --config", Err: err}
+		return nil, &exit.Error{Code: exit.CodeUsage, Cause: fmt.Sprintf("configuration file: %v", err), Fix: "pass the path of a readable file to --config", Err: err}
 	}
 	settings, err := parseFile(path, data)
 	if err != nil {
-		return nil, &ExitError{Code: ExitUsage, Cause: err.Error(), Fix: "correct the file", Err: err}
+		return nil, &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Fix: "correct the file", Err: err}
 	}
 	if len(settings) == 0 {
-		return nil, Usage("add the node's settings to the file, or omit --config", "configuration file %s has no keys", path)
+		return nil, exit.Usage("add the node's settings to the file, or omit --config", "configuration file %s has no keys", path)
 	}
 	return settings, nil
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // mayBeEmpty is the annotation of a flag that accepts an empty value.
@@ -60,7 +62,7 @@ func FlagError(command string, flags *pflag.FlagSet, err error) error {
 	if errors.As(err, &invalid) {
 		cause = fmt.Sprintf("--%s %q: %s", invalid.GetFlag().Name, invalid.GetValue(), flagCause(err))
 	}
-	return &ExitError{Code: ExitUsage, Cause: cause, Fix: fix, Err: err}
+	return &exit.Error{Code: exit.CodeUsage, Cause: cause, Fix: fix, Err: err}
 }
 
 // flagCause describes the expected value. The errors of strconv are not shown, because they name Go functions.

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Flags are the flags of a command that starts or checks a node.
@@ -60,7 +62,7 @@ func (f *Flags) Input() (Input, error) {
 	for _, text := range f.settings {
 		key, value, found := strings.Cut(text, "=")
 		if !found || key == "" {
-			return Input{}, Usage("write --set key=value", "--set %q is not key=value", text)
+			return Input{}, exit.Usage("write --set key=value", "--set %q is not key=value", text)
 		}
 		in.Flags = append(in.Flags, Setting{Key: strings.TrimSpace(key), Value: strings.TrimSpace(value), Source: Source{Kind: SourceFlag, Name: "--set " + key}})
 		seen[strings.TrimSpace(key)] = "--set " + key
@@ -70,7 +72,7 @@ func (f *Flags) Input() (Input, error) {
 			continue
 		}
 		if other, twice := seen[s.key]; twice {
-			return Input{}, Usage("remove one of the flags", "%s is set by both --%s and %s", s.key, s.flag, other)
+			return Input{}, exit.Usage("remove one of the flags", "%s is set by both --%s and %s", s.key, s.flag, other)
 		}
 		in.Flags = append(in.Flags, Setting{Key: s.key, Value: strings.TrimSpace(*s.value), Source: Source{Kind: SourceFlag, Name: "--" + s.flag}})
 	}

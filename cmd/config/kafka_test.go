@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // The settings of Kafka 4's example files. kafkaAll is the part that they share.
@@ -82,9 +84,9 @@ func TestKafkasFilesAreTakenUnchanged(t *testing.T) {
 		t.Errorf("%+v", q)
 	}
 	_, err = LoadBroker(kafkaFile(t, kafkaServer))
-	refused(t, err, ExitUsage, "only one role")
+	refused(t, err, exit.CodeUsage, "only one role")
 	_, err = LoadQuorum(kafkaFile(t, kafkaServer))
-	refused(t, err, ExitUsage, "only one role")
+	refused(t, err, exit.CodeUsage, "only one role")
 	b, err = LoadBroker(kafkaFile(t, kafkaServer, flagged("process.roles", "broker")))
 	if err != nil || len(b.Listeners) != 1 || b.Advertised[0].String() != "PLAINTEXT://localhost:9092" {
 		t.Errorf("%+v, %v", b, err)
@@ -110,5 +112,5 @@ func TestTheQuorumIsFoundByKafkasVoters(t *testing.T) {
 		t.Errorf("bootstrap servers did not take precedence: %v, %v", b.BootstrapServers, err)
 	}
 	_, err = LoadBroker(kafkaFile(t, strings.Replace(static, "1@a:9093", "a:9093", 1)))
-	refused(t, err, ExitUsage, "controller.quorum.voters", "id@host:port")
+	refused(t, err, exit.CodeUsage, "controller.quorum.voters", "id@host:port")
 }

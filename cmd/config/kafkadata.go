@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // skiffPropertiesHeader begins the meta.properties that a quorum node writes for Kafka's tools.
@@ -29,7 +31,7 @@ func (n Node) RefuseKafkaDirectories() error {
 	return nil
 }
 
-// RefuseKafkaDirectory returns an error with [ExitRefused] if dir is a log directory of Apache Kafka, or would be created
+// RefuseKafkaDirectory returns an error with [exit.CodeRefused] if dir is a log directory of Apache Kafka, or would be created
 // in one. Skiff would start there without topics, and Kafka refuses to start beside directories that are not partitions.
 // setting is the key or flag that names dir.
 func RefuseKafkaDirectory(dir, setting string) error {
@@ -45,8 +47,8 @@ func RefuseKafkaDirectory(dir, setting string) error {
 	if !belongsToKafka(dir) {
 		return nil
 	}
-	return &ExitError{
-		Code:  ExitRefused,
+	return &exit.Error{
+		Code:  exit.CodeRefused,
 		Cause: fmt.Sprintf("%s contains data of Apache Kafka (meta.properties), which Skiff cannot read; nothing was changed", dir),
 		Fix:   fmt.Sprintf("set %s to an empty directory elsewhere, and copy the topics with a Kafka client", setting),
 	}

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestLimitsUseTheKeysOfKafka(t *testing.T) {
@@ -34,14 +36,14 @@ func TestLimitsThatCannotWorkAreRefused(t *testing.T) {
 		in := brokerFlags()
 		in.Flags = append(in.Flags, s)
 		_, err := LoadBroker(in)
-		refused(t, err, ExitUsage, s.Key, s.Value)
+		refused(t, err, exit.CodeUsage, s.Key, s.Value)
 	}
 }
 
 func TestTimeoutsThatContradictEachOtherAreRefused(t *testing.T) {
 	for _, s := range []Setting{flagged("replica.fetch.wait.max.ms", "30001"), flagged("group.min.session.timeout.ms", "1800001")} {
 		_, err := LoadBroker(brokerFlags(s))
-		refused(t, err, ExitUsage, s.Key, s.Value)
+		refused(t, err, exit.CodeUsage, s.Key, s.Value)
 	}
 }
 

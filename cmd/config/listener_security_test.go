@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 const (
@@ -51,7 +53,7 @@ func TestUnusableListenerSettingsSayWhatToWrite(t *testing.T) {
 		{withCertificate + "listeners=SSL://:1\ncontroller.tls=required\nnode.identity=certificate", "does not ask for certificates", "listener.name.ssl.ssl.client.auth=required"},
 	} {
 		_, err := loadListeners(t, c.text)
-		if fix := refused(t, err, ExitUsage, c.cause); !strings.Contains(fix, c.fix) || strings.Contains(err.Error()+fix, "hunter2") {
+		if fix := refused(t, err, exit.CodeUsage, c.cause); !strings.Contains(fix, c.fix) || strings.Contains(err.Error()+fix, "hunter2") {
 			t.Errorf("%v: the fix is %q, want %q and no password", err, fix, c.fix)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Input holds the sources of a configuration.
@@ -52,7 +54,7 @@ type Values struct {
 	hostname func() (string, error)
 }
 
-// Load resolves every key of a role. The error is an [*ExitError] with [ExitUsage] that lists all invalid keys.
+// Load resolves every key of a role. The error is an [*exit.Error] with [exit.CodeUsage] that lists all invalid keys.
 func Load(role Role, in Input) (*Values, error) {
 	v := &Values{role: role, values: make(map[string]Value), scoped: make(map[string]string), hostname: in.Hostname}
 	if v.hostname == nil {
@@ -273,7 +275,7 @@ func (l *layers) validate(v *Values) error {
 	if fix == "" {
 		fix = "`skiff config print` lists the keys"
 	}
-	return Usage(fix, "configuration: %s", strings.Join(wrong, "; "))
+	return exit.Usage(fix, "configuration: %s", strings.Join(wrong, "; "))
 }
 
 // providerReference matches a placeholder for Kafka's config.providers, such as ${file:/run/secrets:password}.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // write puts a configuration file into a temporary directory.
@@ -31,19 +33,19 @@ func flagged(key, value string) Setting {
 // refused checks the exit code of err, and that its cause contains all the words. It returns the fix.
 func refused(t *testing.T, err error, code int, words ...string) (fix string) {
 	t.Helper()
-	var exit *ExitError
-	if !errors.As(err, &exit) {
+	var stop *exit.Error
+	if !errors.As(err, &stop) {
 		t.Fatalf("want an exit with %d, got %v", code, err)
 	}
-	if exit.Code != code {
-		t.Errorf("exit code %d, want %d (%s)", exit.Code, code, exit.Cause)
+	if stop.Code != code {
+		t.Errorf("exit code %d, want %d (%s)", stop.Code, code, stop.Cause)
 	}
 	for _, w := range words {
-		if !strings.Contains(exit.Cause, w) {
-			t.Errorf("cause %q does not say %q", exit.Cause, w)
+		if !strings.Contains(stop.Cause, w) {
+			t.Errorf("cause %q does not say %q", stop.Cause, w)
 		}
 	}
-	return exit.Fix
+	return stop.Fix
 }
 
 func TestFlagBeatsEnvironmentBeatsFileBeatsDefault(t *testing.T) {
@@ -100,21 +102,21 @@ func TestKafkasOwnFileIsTakenUnchanged(t *testing.T) {
 func TestUnknownKeyNamesTheNearest(t *testing.T) {
 	path := write(t, "server.properties", "node.id=1\n\nnum.partition=3\n")
 	_, err := Load(RoleBroker, fromFile(path))
-	if fix := refused(t, err, ExitUsage, `"num.partition"`, path+":3"); fix != "did you mean num.partitions?" {
+	if fix := refused(t, err, exit.CodeUsage, `"num.partition"`, path+":3"); fix != "did you mean num.partitions?" {
 		t.Errorf("fix: %q", fix)
 	}
 }
 
 func TestQuotedValuesAreRefused(t *testing.T) {
 	_, err := Load(RoleBroker, fromFile(write(t, "server.properties", "node.id=1\nlog.dirs=\"/data\"\n")))
-	if fix := refused(t, err, ExitUsage, "log.dirs", "the quotes would be part of the value"); fix != "write the value without quotes" {
+	if fix := refused(t, err, exit.CodeUsage, "log.dirs", "the quotes would be part of the value"); fix != "write the value without quotes" {
 		t.Errorf("fix: %q", fix)
 	}
 }
 
 func TestUnknownVariableOfOursIsRefusedAndOfOthersListed(t *testing.T) {
 	_, err := Load(RoleBroker, Input{Env: []string{"SKIFF_NODE_IDD=1"}})
-	if fix := refused(t, err, ExitUsage, "SKIFF_NODE_IDD"); fix != "did you mean node.id?" {
+	if fix := refused(t, err, exit.CodeUsage, "SKIFF_NODE_IDD"); fix != "did you mean node.id?" {
 		t.Errorf("fix: %q", fix)
 	}
 	v, err := Load(RoleBroker, Input{Env: []string{
@@ -152,14 +154,14 @@ func TestBadValueNamesKeySourceAndExpectation(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Load(RoleBroker, Input{Flags: []Setting{c.setting}})
-			refused(t, err, ExitUsage, c.words...)
+			refused(t, err, exit.CodeUsage, c.words...)
 		})
 	}
 }
 
 func TestEveryMistakeIsNamedAtOnce(t *testing.T) {
 	_, err := Load(RoleBroker, Input{Flags: []Setting{flagged("foo.bar", "1"), flagged("node.id", "x"), flagged("num.partitions", "y")}})
-	if fix := refused(t, err, ExitUsage, "foo.bar", "node.id", "num.partitions"); fix == "" {
+	if fix := refused(t, err, exit.CodeUsage, "foo.bar", "node.id", "num.partitions"); fix == "" {
 		t.Error("no fix")
 	}
 	if strings.Contains(err.Error(), "\n") {
@@ -180,7 +182,7 @@ func TestEmptyOrMissingFileIsRejected(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Load(RoleBroker, fromFile(path))
-			if fix := refused(t, err, ExitUsage); fix == "" {
+			if fix := refused(t, err, exit.CodeUsage); fix == "" {
 				t.Error("no fix")
 			}
 		})
@@ -249,23 +251,23 @@ func TestYAMLIsRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Load(RoleBroker, fromFile(write(t, "node.yaml", text)))
-			refused(t, err, ExitUsage, "node.yaml")
+			refused(t, err, exit.CodeUsage, "node.yaml")
 		})
 	}
 }
 
 func TestReportPrintsOneLineOfCauseAndOneOfFix(t *testing.T) {
 	var b strings.Builder
-	if code := Report(&b, "skiff", errors.Join(Usage("do that", "wrong"), errors.New("and more"))); code != ExitUsage {
+	if code := Report(&b, "skiff", errors.Join(exit.Usage("do that", "wrong"), errors.New("and more"))); code != exit.CodeUsage {
 		t.Errorf("code %d", code)
 	}
 	if got, want := b.String(), "skiff: wrong; and more\nfix: do that\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if code := Report(&b, "skiff", nil); code != ExitOK {
+	if code := Report(&b, "skiff", nil); code != exit.CodeOK {
 		t.Errorf("code %d for success", code)
 	}
-	if code := Report(&b, "skiff", errors.New("plain")); code != ExitFailed {
+	if code := Report(&b, "skiff", errors.New("plain")); code != exit.CodeFailed {
 		t.Errorf("code %d for a plain error", code)
 	}
 }
@@ -273,7 +275,7 @@ func TestReportPrintsOneLineOfCauseAndOneOfFix(t *testing.T) {
 func TestUnusedKeysAreValidated(t *testing.T) {
 	for key, value := range map[string]string{"compression.type": "lz5", "num.io.threads": "many", "log.preallocate": "yes"} {
 		_, err := LoadBroker(brokerFlags(flagged(key, value)))
-		refused(t, err, ExitUsage, key, value)
+		refused(t, err, exit.CodeUsage, key, value)
 	}
 	in := brokerFlags(flagged("compression.type", "lz4"))
 	in.Env = []string{"KAFKA_COMPRESSION_TYPE=lz5"}

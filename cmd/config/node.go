@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -36,7 +37,7 @@ type Node struct {
 	ControllerTLS *tlsfiles.Config
 	// PlaintextByDefault is set if no key says whether the quorum port uses TLS.
 	PlaintextByDefault bool
-	// RefusalStay keeps the process up after an error with [ExitRefused].
+	// RefusalStay keeps the process up after an error with [exit.CodeRefused].
 	RefusalStay bool
 	// Warnings should be logged once at startup.
 	Warnings []string
@@ -85,7 +86,7 @@ func (v *Values) node() (Node, error) {
 		Values:           v,
 	}
 	if !v.given("node.id") {
-		return c, Usage("set node.id (or --node-id)", "configuration: node.id is missing")
+		return c, exit.Usage("set node.id (or --node-id)", "configuration: node.id is missing")
 	}
 	c.NodeID = v.int32("node.id")
 	if err := v.checkRoles(); err != nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestPropertiesAreReadAsJavaReadsThem(t *testing.T) {
@@ -72,7 +74,7 @@ func TestFlagsAreRefused(t *testing.T) {
 		if err := set.Parse(args); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.Input(); ExitCode(err) != ExitUsage {
+		if _, err := f.Input(); exit.CodeOf(err) != exit.CodeUsage {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Quorum is the configuration of quorumd.
@@ -83,7 +85,7 @@ type Archive struct {
 	RetentionAge time.Duration
 }
 
-// LoadQuorum reads the configuration of quorumd. The error is an [*ExitError].
+// LoadQuorum reads the configuration of quorumd. The error is an [*exit.Error].
 func LoadQuorum(in Input) (*Quorum, error) {
 	v, err := Load(RoleQuorum, in)
 	if err != nil {
@@ -197,7 +199,7 @@ func (v *Values) metadataDirectory() (string, error) {
 		return "", err
 	}
 	if len(dirs) == 0 {
-		return "", Usage("set log.dirs (or --data)", "configuration: neither metadata.log.dir nor log.dirs is set")
+		return "", exit.Usage("set log.dirs (or --data)", "configuration: neither metadata.log.dir nor log.dirs is set")
 	}
 	return dirs[0], nil
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // quorumFlags and brokerFlags return minimal valid configurations.
@@ -95,13 +97,13 @@ func TestQuorumIsRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := LoadQuorum(quorumFlags(c.more))
-			refused(t, err, ExitUsage, c.words)
+			refused(t, err, exit.CodeUsage, c.words)
 		})
 	}
 	_, err := LoadQuorum(Input{Flags: []Setting{flagged("log.dirs", "/data")}})
-	refused(t, err, ExitUsage, "node.id is missing")
+	refused(t, err, exit.CodeUsage, "node.id is missing")
 	_, err = LoadQuorum(Input{Flags: []Setting{flagged("node.id", "1")}})
-	refused(t, err, ExitUsage, "log.dirs")
+	refused(t, err, exit.CodeUsage, "log.dirs")
 }
 
 func TestBrokerIsRefused(t *testing.T) {
@@ -137,11 +139,11 @@ func TestBrokerIsRefused(t *testing.T) {
 				}
 				return
 			}
-			refused(t, err, ExitUsage, c.words)
+			refused(t, err, exit.CodeUsage, c.words)
 		})
 	}
 	_, err := LoadBroker(quorumFlags())
-	refused(t, err, ExitUsage, "controller.quorum.bootstrap.servers is missing")
+	refused(t, err, exit.CodeUsage, "controller.quorum.bootstrap.servers is missing")
 }
 
 func TestEmptyHostIsAdvertisedByName(t *testing.T) {
@@ -156,7 +158,7 @@ func TestEmptyHostIsAdvertisedByName(t *testing.T) {
 	in := brokerFlags(flagged("listeners", "PLAINTEXT://:0"))
 	in.Hostname = func() (string, error) { return "", errors.New("no name") }
 	_, err = LoadBroker(in)
-	refused(t, err, ExitUsage, "no name")
+	refused(t, err, exit.CodeUsage, "no name")
 }
 
 func TestSeveralListenersKeepTheirAddresses(t *testing.T) {

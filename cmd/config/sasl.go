@@ -10,6 +10,7 @@ import (
 	kgosasl "github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -45,7 +46,7 @@ func (v *Values) readSASL(listener string, s *ListenerSecurity) error {
 		switch mechanism {
 		case sasl.Plain:
 			if s.SASL.Passwords = jaas.Passwords(); len(s.SASL.Passwords) == 0 {
-				return Usage(jaasExample(listener, mechanism, `user_alice="PASSWORD"`), "configuration: listener %s has no users for PLAIN; Skiff does not read JAAS files", listener)
+				return exit.Usage(jaasExample(listener, mechanism, `user_alice="PASSWORD"`), "configuration: listener %s has no users for PLAIN; Skiff does not read JAAS files", listener)
 			}
 		case sasl.OAuthBearer:
 			if s.SASL.OAuth, err = v.oauth(listener, jaas); err != nil {
@@ -123,7 +124,7 @@ func (v *Values) interBrokerLogin(listener string, server *sasl.Config) (kgosasl
 	}
 	login, err := jaas.Client(mechanism)
 	if err != nil {
-		return nil, Usage(jaasExample(listener, mechanism, `username="broker" password="PASSWORD"`), "configuration: brokers cannot log in to listener %s: %v", listener, err)
+		return nil, exit.Usage(jaasExample(listener, mechanism, `username="broker" password="PASSWORD"`), "configuration: brokers cannot log in to listener %s: %v", listener, err)
 	}
 	return login, nil
 }

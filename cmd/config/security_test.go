@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // A secret is loaded, but appears neither in printed values nor in errors.
@@ -66,7 +68,7 @@ func TestSecretsAreReadFromFiles(t *testing.T) {
 	}
 	for _, bad := range []string{"/does/not/exist", write(t, "empty", "\n")} {
 		_, err := LoadQuorum(flag(key+".file", bad))
-		refused(t, err, ExitUsage, key+".file", bad)
+		refused(t, err, exit.CodeUsage, key+".file", bad)
 	}
 }
 
@@ -84,6 +86,6 @@ func TestNamePattern(t *testing.T) {
 	}
 	for _, bad := range []string{"[", "a)(b", `\\Qa`} {
 		_, err := LoadQuorum(fromFile(write(t, "server.properties", base+"create.topic.policy.name.pattern="+bad+"\n")))
-		refused(t, err, ExitUsage, "create.topic.policy.name.pattern", "regular expression")
+		refused(t, err, exit.CodeUsage, "create.topic.policy.name.pattern", "regular expression")
 	}
 }

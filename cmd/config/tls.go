@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/principal"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
@@ -40,7 +41,7 @@ func (v *Values) tls(listener string) (tlsfiles.Config, error) {
 		return c, v.problem(v.forListener(listener, invalid.Key), invalid.Fix, "%s", invalid.Problem)
 	}
 	if !c.Key.IsSet() {
-		return c, Usage("set tls.cert.file and tls.key.file, or ssl.keystore.location; `skiff pki create` makes certificates",
+		return c, exit.Usage("set tls.cert.file and tls.key.file, or ssl.keystore.location; `skiff pki create` makes certificates",
 			"configuration: listener %s uses TLS and has no certificate", listener)
 	}
 	c.Listener, c.ReloadInterval = listener, v.millis("tls.reload.interval.ms")

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func quorumWithCertificate(settings ...Setting) Input {
@@ -34,7 +36,7 @@ func TestControllerTLSDefaultsToTheProtocolMap(t *testing.T) {
 		}
 	}
 	_, err := LoadBroker(brokerFlags(flagged(ssl.Key, "CONTROLLER:SASL_SSL")))
-	refused(t, err, ExitUsage, "does not support SASL")
+	refused(t, err, exit.CodeUsage, "does not support SASL")
 }
 
 func TestKeysWithAListenerPrefixTakePrecedence(t *testing.T) {
@@ -62,7 +64,7 @@ func TestKeysWithAListenerPrefixTakePrecedence(t *testing.T) {
 func TestProtectionOfAPlaintextQuorumPortIsNeverIgnoredSilently(t *testing.T) {
 	for _, setting := range []Setting{flagged("node.identity", "certificate"), flagged("listener.name.controller.ssl.client.auth", "required")} {
 		_, err := LoadQuorum(quorumWithCertificate(setting))
-		refused(t, err, ExitUsage, "the quorum port has no TLS")
+		refused(t, err, exit.CodeUsage, "the quorum port has no TLS")
 		q, err := LoadQuorum(quorumWithCertificate(setting, flagged("controller.tls", "off"), flagged("authorizer.class.name", standardAuthorizer)))
 		if err != nil {
 			t.Fatal(err)
@@ -77,7 +79,7 @@ func TestDeniedPeersAreEnforcedOrRefused(t *testing.T) {
 	denied := flagged("tls.denied.peers", "skiff://prod/broker/7")
 	for _, mode := range []string{"off", "accept"} {
 		_, err := LoadQuorum(quorumWithCertificate(denied, flagged("controller.tls", mode)))
-		refused(t, err, ExitUsage, "accepts plaintext")
+		refused(t, err, exit.CodeUsage, "accepts plaintext")
 	}
 	if q, err := LoadQuorum(quorumWithCertificate(denied, flagged("controller.tls", "required"))); err != nil || len(q.ControllerTLS.Denied) != 1 {
 		t.Errorf("the list does not reach the quorum port: %v", err)

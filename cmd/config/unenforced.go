@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // unenforced is the key that lets a process start although it cannot enforce some security settings.
@@ -68,7 +70,7 @@ func (l *layers) checkProtections(v *Values) error {
 	fix := ""
 	for _, s := range l.unused {
 		if unknownAfterPrefix(s.Key) { // the value is not shown, because it may be a password
-			return Usage("write "+listenerPrefix+"NAME.KEY with a key from `skiff config print`; or write "+unenforced+"=accept to ignore it",
+			return exit.Usage("write "+listenerPrefix+"NAME.KEY with a key from `skiff config print`; or write "+unenforced+"=accept to ignore it",
 				"configuration: unknown key %q (%s)", s.Key, s.Source)
 		}
 		p, asks := asksFor(s)
@@ -83,5 +85,5 @@ func (l *layers) checkProtections(v *Values) error {
 	if asked == nil {
 		return nil
 	}
-	return Usage(fix+"write "+unenforced+"=accept to start without this protection", "configuration: %s", strings.Join(asked, "; "))
+	return exit.Usage(fix+"write "+unenforced+"=accept to start without this protection", "configuration: %s", strings.Join(asked, "; "))
 }

@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // A setting that makes Kafka reject clients must not silently start a broker that admits them.
@@ -24,7 +26,7 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 			in := brokerFlags()
 			in.File, in.FileGiven = path, true
 			_, err := LoadBroker(in)
-			if fix := refused(t, err, ExitUsage, key, value, "has no effect in Skiff"); !strings.Contains(fix, "unenforced.security=accept") {
+			if fix := refused(t, err, exit.CodeUsage, key, value, "has no effect in Skiff"); !strings.Contains(fix, "unenforced.security=accept") {
 				t.Errorf("the fix is %q", fix)
 			}
 			in.Flags = append(in.Flags, flagged("unenforced.security", "accept"))
@@ -37,7 +39,7 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 	quorum := quorumFlags()
 	quorum.Env = []string{"KAFKA_ALTER_CONFIG_POLICY_CLASS_NAME=com.example.Policy"}
 	_, err := LoadQuorum(quorum)
-	refused(t, err, ExitUsage, "alter.config.policy.class.name")
+	refused(t, err, exit.CodeUsage, "alter.config.policy.class.name")
 }
 
 // Security keys are accepted if their effective value turns the protection off.

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // The accessors below panic on an unknown key or an unparsable value. Load has validated all input, so either would be
@@ -57,5 +59,5 @@ func (v *Values) duration(key string, unit time.Duration) time.Duration {
 // problem returns a usage error that includes the key's value and source.
 func (v *Values) problem(key, fix, format string, args ...any) error {
 	value := v.get(key)
-	return Usage(fix, "configuration: %s = %q (%s): %s", key, value.Shown(), value.Source, fmt.Sprintf(format, args...))
+	return exit.Usage(fix, "configuration: %s = %q (%s): %s", key, value.Shown(), value.Source, fmt.Sprintf(format, args...))
 }

@@ -31,7 +31,7 @@ type AdminAccess struct {
 	checker *access.Checker
 }
 
-// OpenAdminAccess loads the admin server's certificates, if it has any. The error is a [*config.ExitError].
+// OpenAdminAccess loads the admin server's certificates, if it has any. The error is a [*exit.Error].
 func OpenAdminAccess(node config.Node, logger hclog.Logger) (a AdminAccess, err error) {
 	a.Token = node.AdminAccess.Token
 	if node.Access.Enabled {

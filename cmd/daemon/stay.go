@@ -2,12 +2,12 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"os"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -19,15 +19,15 @@ type Stay struct {
 	Role   string
 	Logger hclog.Logger
 	// Serve reports the refusal on the role's own port until ctx is done. It may be nil.
-	Serve func(ctx context.Context, refusal *config.ExitError) error
+	Serve func(ctx context.Context, refusal *exit.Error) error
 }
 
 // After returns err, the error that stopped the node. If that has exit code 78 and refusal.stay is set, it first runs
 // the admin server until ctx is done. The process is then live and never ready. It holds no lock on its directories, so
 // an operator can run `skiff quorum rejoin` or `skiff broker adopt` beside it.
 func (s Stay) After(ctx context.Context, err error) error {
-	refusal, ok := errors.AsType[*config.ExitError](err)
-	if !ok || refusal.Code != config.ExitRefused || !s.Node.RefusalStay || ctx.Err() != nil {
+	refusal, ok := exit.AsRefused(err)
+	if !ok || !s.Node.RefusalStay || ctx.Err() != nil {
 		return err
 	}
 	s.Logger.Error("refusing to run; staying up because refusal.stay is set", "reason", refusal.Cause, "fix", refusal.Fix)
@@ -37,7 +37,7 @@ func (s Stay) After(ctx context.Context, err error) error {
 	return err
 }
 
-func (s Stay) serve(ctx context.Context, refusal *config.ExitError) error {
+func (s Stay) serve(ctx context.Context, refusal *exit.Error) error {
 	access, err := OpenAdminAccess(s.Node, s.Logger)
 	if err != nil {
 		return err

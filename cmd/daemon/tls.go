@@ -14,17 +14,18 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/principal"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum/identity"
 )
 
-// OpenTLS loads the certificates of a listener. The error is a [*config.ExitError].
+// OpenTLS loads the certificates of a listener. The error is a [*exit.Error].
 func OpenTLS(settings tlsfiles.Config, logger hclog.Logger) (*tlsfiles.Store, error) {
 	store, err := tlsfiles.Open(settings, logger)
 	if err != nil {
-		return nil, &config.ExitError{
-			Code: config.ExitUsage, Err: err, Cause: fmt.Sprintf("TLS of listener %s: %v", settings.Listener, err),
+		return nil, &exit.Error{
+			Code: exit.CodeUsage, Err: err, Cause: fmt.Sprintf("TLS of listener %s: %v", settings.Listener, err),
 			Fix: "correct the files, or the ssl.* and tls.* keys (docs/operate/security.md)",
 		}
 	}
@@ -60,7 +61,7 @@ func OpenControllerTLS(node config.Node, role principal.Role, logger hclog.Logge
 		return nil, err
 	}
 	if err := store.CheckSelf(role, node.NodeID); err != nil {
-		return nil, config.Usage("use the certificate that `skiff pki create` made for this node, or list the principals of all nodes in super.users",
+		return nil, exit.Usage("use the certificate that `skiff pki create` made for this node, or list the principals of all nodes in super.users",
 			"the quorum would reject this node: %v", err)
 	}
 	return store, nil
@@ -75,7 +76,7 @@ func CheckExposure(cfg *config.Quorum) (warnings []string, err error) {
 	problem := fmt.Sprintf("the quorum port %s has no TLS, so every host that reaches it can read all credentials and control the cluster", cfg.Listener.Address())
 	const fix = "make certificates with `skiff pki create` (docs/operate/security.md)"
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, identity.MetaFile)); cfg.PlaintextByDefault && errors.Is(err, fs.ErrNotExist) {
-		return nil, config.Usage(fix+", or set controller.tls=off on a network that you trust", "%s", problem)
+		return nil, exit.Usage(fix+", or set controller.tls=off on a network that you trust", "%s", problem)
 	}
 	return []string{problem + "; restrict it with a firewall, or " + fix}, nil
 }

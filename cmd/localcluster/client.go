@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Client sends node commands to the `skiff up` process that runs the cluster in a directory.
@@ -60,7 +60,7 @@ func (c *Client) DoAll(ctx context.Context, names []string, verb string, force b
 		case at < 0:
 			return nil, noNode(name)
 		case slices.Contains(names[:i], name):
-			return nil, config.Usage("name each node once", "node %s is listed twice", name)
+			return nil, exit.Usage("name each node once", "node %s is listed twice", name)
 		case known[at].PID == 0 && (verb == Kill || verb == Pause || verb == Resume):
 			return nil, noProcess(name, known[at].State)
 		}
@@ -76,22 +76,22 @@ func (c *Client) DoAll(ctx context.Context, names []string, verb string, force b
 	return done, nil
 }
 
-func noNode(name string) error { return config.Usage("skiff node list", "unknown node %q", name) }
+func noNode(name string) error { return exit.Usage("skiff node list", "unknown node %q", name) }
 
 // noProcess is the error for a verb that needs a running process.
 func noProcess(name, state string) error {
-	return config.Failed("skiff node restart "+name, "%s is not running (%s)", name, state)
+	return exit.Failed("skiff node restart "+name, "%s is not running (%s)", name, state)
 }
 
 func (c *Client) request(ctx context.Context, method, path string, into any) error {
 	request, err := http.NewRequestWithContext(ctx, method, "http://up"+path, nil)
 	if err != nil {
-		return config.Failed("", "%v", err)
+		return exit.Failed("", "%v", err)
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		return &config.ExitError{
-			Code: config.ExitFailed, Cause: fmt.Sprintf("cannot reach skiff up for %s: %v", c.data, err),
+		return &exit.Error{
+			Code: exit.CodeFailed, Cause: fmt.Sprintf("cannot reach skiff up for %s: %v", c.data, err),
 			Fix: "start it with `skiff up`, or name its directory with --data or SKIFF_DATA", Err: err,
 		}
 	}
@@ -100,12 +100,12 @@ func (c *Client) request(ctx context.Context, method, path string, into any) err
 	if response.StatusCode != http.StatusOK {
 		var r errorResponse
 		if err := body.Decode(&r); err != nil {
-			return config.Failed("", "skiff up returned %s", response.Status)
+			return exit.Failed("", "skiff up returned %s", response.Status)
 		}
-		return &config.ExitError{Code: r.Code, Cause: r.Cause, Fix: r.Fix}
+		return &exit.Error{Code: r.Code, Cause: r.Cause, Fix: r.Fix}
 	}
 	if err := body.Decode(into); err != nil {
-		return config.Failed("", "decode the response of skiff up: %v", err)
+		return exit.Failed("", "decode the response of skiff up: %v", err)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -169,9 +170,9 @@ func (c *Container) reap() (exited bool, failure error) {
 func exitFailure(name string, status syscall.WaitStatus) error {
 	switch {
 	case status.Signaled():
-		return &config.ExitError{Code: 128 + int(status.Signal()), Cause: fmt.Sprintf("%s exited on signal %d (%v)", name, status.Signal(), status.Signal())}
+		return &exit.Error{Code: 128 + int(status.Signal()), Cause: fmt.Sprintf("%s exited on signal %d (%v)", name, status.Signal(), status.Signal())}
 	case status.ExitStatus() != 0:
-		return &config.ExitError{Code: status.ExitStatus(), Cause: fmt.Sprintf("%s exited with code %d; its error is logged above", name, status.ExitStatus())}
+		return &exit.Error{Code: status.ExitStatus(), Cause: fmt.Sprintf("%s exited with code %d; its error is logged above", name, status.ExitStatus())}
 	}
 	return nil
 }

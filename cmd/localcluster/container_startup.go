@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
@@ -81,7 +82,7 @@ func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter,
 	attempt, cancel := context.WithTimeout(ctx, waitLogInterval)
 	defer cancel()
 	result, err := bootstrap.Init(attempt, voters, options)
-	var refused *bootstrap.RefusedError
+	var refused *exit.Error
 	switch {
 	case ctx.Err() != nil || result.AlreadyInitialised:
 	case errors.As(err, &refused):
@@ -118,8 +119,8 @@ func (c *Container) awaitQuorum(ctx context.Context) error {
 		c.Logger.Warn("waiting for an active controller", "address", strings.Join(servers, ","), "error", err)
 	}
 	if want := c.Config.ClusterID; want != "" && want != quorum.ClusterID() {
-		return &config.ExitError{
-			Code: config.ExitRefused, Cause: fmt.Sprintf("the configured cluster id is %s, but the quorum belongs to cluster %s", want, quorum.ClusterID()),
+		return &exit.Error{
+			Code: exit.CodeRefused, Cause: fmt.Sprintf("the configured cluster id is %s, but the quorum belongs to cluster %s", want, quorum.ClusterID()),
 			Fix: "correct or remove CLUSTER_ID, or check the volume and the quorum's addresses",
 		}
 	}

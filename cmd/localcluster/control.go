@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // controlTimeout covers the slowest verb, a restart: the grace period of the stop, then a start.
@@ -22,7 +22,7 @@ type control struct {
 	report func(format string, args ...any)
 }
 
-// errorResponse is the JSON form of a [config.ExitError].
+// errorResponse is the JSON form of a [exit.Error].
 type errorResponse struct {
 	Code  int    `json:"code"`
 	Cause string `json:"cause"`
@@ -36,14 +36,14 @@ func (c *cluster) listen() (*control, error) {
 	}
 	// This process holds the lock, so an existing socket is left over from a crash.
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, config.Failed("", "%v", err)
+		return nil, exit.Failed("", "%v", err)
 	}
 	listener, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, config.Failed("choose a directory that can hold a socket", "%v", err)
+		return nil, exit.Failed("choose a directory that can hold a socket", "%v", err)
 	}
 	if err := os.Chmod(path, 0o600); err != nil {
-		return nil, config.Failed("", "%v", errors.Join(err, listener.Close()))
+		return nil, exit.Failed("", "%v", errors.Join(err, listener.Close()))
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) { c.reply(w, c.list()) })
@@ -97,10 +97,10 @@ func (c *cluster) reply(w http.ResponseWriter, value any) {
 }
 
 func (c *cluster) replyError(w http.ResponseWriter, err error) {
-	answer := errorResponse{Code: config.ExitCode(err), Cause: err.Error()}
-	var exit *config.ExitError
-	if errors.As(err, &exit) {
-		answer.Fix = exit.Fix
+	answer := errorResponse{Code: exit.CodeOf(err), Cause: err.Error()}
+	var stop *exit.Error
+	if errors.As(err, &stop) {
+		answer.Fix = stop.Fix
 	}
 	w.WriteHeader(http.StatusConflict)
 	c.reply(w, answer)

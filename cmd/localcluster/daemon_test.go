@@ -15,6 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // TestMain lets the test binary act as a minimal daemon when `up` starts it as a node.
@@ -48,9 +49,9 @@ func fakeDaemon(program, file string) int {
 	if text, err := os.ReadFile(filepath.Join(dir, "exit")); err == nil {
 		var code int
 		if _, err := fmt.Sscan(string(text), &code); err != nil {
-			return config.ExitFailed
+			return exit.CodeFailed
 		}
-		return config.Report(os.Stderr, program, &config.ExitError{Code: code, Cause: "told to", Fix: "do not"})
+		return config.Report(os.Stderr, program, &exit.Error{Code: code, Cause: "told to", Fix: "do not"})
 	}
 	if has(dir, "wrong-pid") {
 		status.PID = 1
@@ -90,7 +91,7 @@ func serveUntilSignal(adminAddress, address string, status daemon.Status, deaf b
 	if err := server.Close(ctx); err != nil {
 		return config.Report(os.Stderr, status.Role, err)
 	}
-	return config.ExitOK
+	return exit.CodeOK
 }
 
 // run is one `skiff up` in a goroutine of the test.

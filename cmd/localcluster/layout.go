@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Roles of a node.
@@ -85,7 +85,7 @@ func (l layout) socket() (string, error) { return socketPath(l.dir) }
 func (l layout) makeDirectories() error {
 	for _, dir := range l.directories() {
 		if err := disk.MkdirAll(dir); err != nil {
-			return config.Failed("choose a writable directory with --data", "%v", err)
+			return exit.Failed("choose a writable directory with --data", "%v", err)
 		}
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // lock prevents two `up` processes from running the same cluster. The kernel releases it when the process exits, even
@@ -22,20 +22,20 @@ type lock struct{ file *os.File }
 func acquireLock(path string) (*lock, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, config.Failed("choose a writable directory with --data", "%v", err)
+		return nil, exit.Failed("choose a writable directory with --data", "%v", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		holder, _ := io.ReadAll(io.LimitReader(f, 32)) // best effort: only used in the error message
 		f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, config.Failed("stop it first, or choose another --data", "skiff up already runs this cluster (pid %s, lock %s)", strings.TrimSpace(string(holder)), path)
+			return nil, exit.Failed("stop it first, or choose another --data", "skiff up already runs this cluster (pid %s, lock %s)", strings.TrimSpace(string(holder)), path)
 		}
-		return nil, config.Failed("", "lock %s: %v", path, err)
+		return nil, exit.Failed("", "lock %s: %v", path, err)
 	}
 	if err := f.Truncate(0); err == nil {
 		_, err = f.WriteAt(fmt.Appendf(nil, "%d\n", os.Getpid()), 0)
 		if err != nil {
-			return nil, config.Failed("", "lock %s: %v", path, errors.Join(err, f.Close()))
+			return nil, exit.Failed("", "lock %s: %v", path, errors.Join(err, f.Close()))
 		}
 	}
 	return &lock{file: f}, nil

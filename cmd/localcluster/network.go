@@ -3,8 +3,8 @@ package localcluster
 import (
 	"sync"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // network tracks which nodes are isolated. It is nil for a cluster without network namespaces.
@@ -21,7 +21,7 @@ func (o Options) createNetwork(state State, exists bool) (State, *network, error
 		return state, nil, nil
 	}
 	if err := netns.Possible(); err != nil {
-		return State{}, nil, config.Failed("start a new cluster without --network-namespaces", "%v", err)
+		return State{}, nil, exit.Failed("start a new cluster without --network-namespaces", "%v", err)
 	}
 	var wires netns.Network
 	var err error
@@ -32,7 +32,7 @@ func (o Options) createNetwork(state State, exists bool) (State, *network, error
 		err = wires.Recreate(o.Data)
 	}
 	if err != nil {
-		return State{}, nil, config.Failed("", "%v", err)
+		return State{}, nil, exit.Failed("", "%v", err)
 	}
 	number := wires.Number()
 	state.Network = &number
@@ -77,12 +77,12 @@ func (w *network) heal(name string) error {
 
 func (w *network) change(name string, unplugged bool, how func() error) error {
 	if w == nil {
-		return config.Failed("start a new cluster with skiff up --network-namespaces", "the nodes of this cluster share one network")
+		return exit.Failed("start a new cluster with skiff up --network-namespaces", "the nodes of this cluster share one network")
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err := how(); err != nil {
-		return config.Failed("", "%v", err)
+		return exit.Failed("", "%v", err)
 	}
 	w.unplugged[name] = unplugged
 	return nil

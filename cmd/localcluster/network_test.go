@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // An isolated node is unreachable until it is healed. A restarted cluster keeps its addresses.
@@ -60,13 +60,13 @@ func TestNodesOfOneNetworkAreNotIsolated(t *testing.T) {
 	r.ready()
 	for _, verb := range []string{Isolate, Heal} {
 		_, err := r.client.Do(context.Background(), "b1", verb, false)
-		if config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), "share one network") {
+		if exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "share one network") {
 			t.Errorf("%s: %v", verb, err)
 		}
 	}
 	r.stop()
 	o.Controllers, o.Brokers, o.Port, o.Namespaces = Unset, Unset, Unset, true
-	if err := begin(t, o).wait(); config.ExitCode(err) != config.ExitUsage {
+	if err := begin(t, o).wait(); exit.CodeOf(err) != exit.CodeUsage {
 		t.Errorf("namespaces for old data: %v", err)
 	}
 }

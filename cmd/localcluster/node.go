@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Restart and stop policy for child processes.
@@ -127,13 +127,13 @@ func (n *node) do(ctx context.Context, verb string, force bool) error {
 	select {
 	case n.commands <- c:
 	case <-ctx.Done():
-		return config.Failed("", "%s: %v", n.spec.Name, ctx.Err())
+		return exit.Failed("", "%s: %v", n.spec.Name, ctx.Err())
 	}
 	select {
 	case err := <-c.done:
 		return err
 	case <-ctx.Done():
-		return config.Failed("the command continues in the background; check with `skiff node list`", "%s %s: %v", verb, n.spec.Name, ctx.Err())
+		return exit.Failed("the command continues in the background; check with `skiff node list`", "%s %s: %v", verb, n.spec.Name, ctx.Err())
 	}
 }
 
@@ -157,7 +157,7 @@ func (n *node) execute(c command) error {
 		n.failuresInRow = 0
 		return n.start()
 	}
-	return config.Usage("kill, stop, pause, resume, restart, isolate or heal", "unknown verb %q", c.verb)
+	return exit.Usage("kill, stop, pause, resume, restart, isolate or heal", "unknown verb %q", c.verb)
 }
 
 func (n *node) start() error {
@@ -166,7 +166,7 @@ func (n *node) start() error {
 	cmd, err := n.launch.start(n.spec, n.where)
 	if err != nil {
 		n.state, n.lastExit = Failed, err.Error()
-		return config.Failed("", "%v", err)
+		return exit.Failed("", "%v", err)
 	}
 	n.cmd, n.exited, n.started, n.state = cmd, make(chan error, 1), time.Now(), Running
 	go func(exited chan<- error) { exited <- cmd.Wait() }(n.exited)
@@ -178,7 +178,7 @@ func (n *node) signal(s syscall.Signal, state string) error {
 		return noProcess(n.spec.Name, n.state)
 	}
 	if err := n.cmd.Process.Signal(s); err != nil {
-		return config.Failed("", "%s: %v", n.spec.Name, err)
+		return exit.Failed("", "%s: %v", n.spec.Name, err)
 	}
 	n.state = state
 	return nil
@@ -200,7 +200,7 @@ func (n *node) pause() error {
 		case <-time.After(pollDelay(start)):
 		}
 	}
-	return config.Failed("skiff node kill "+n.spec.Name, "%s did not pause within %v", n.spec.Name, stopGrace)
+	return exit.Failed("skiff node kill "+n.spec.Name, "%s did not pause within %v", n.spec.Name, stopGrace)
 }
 
 // kill sends SIGKILL. It first checks that the node's admin port reports the same process id, so that a failover test
@@ -213,15 +213,15 @@ func (n *node) kill(force bool) error {
 	if !force && n.state != Paused {
 		answered, err := n.probe(n.spec)
 		if err != nil {
-			return config.Failed("skiff node kill --force "+n.spec.Name, "cannot verify the process of %s (pid %d): %v", n.spec.Name, pid, err)
+			return exit.Failed("skiff node kill --force "+n.spec.Name, "cannot verify the process of %s (pid %d): %v", n.spec.Name, pid, err)
 		}
 		if answered != pid {
-			return config.Failed("check which process uses the port, then run skiff node kill --force "+n.spec.Name, "%s is pid %d, but %s belongs to pid %d", n.spec.Name, pid, n.spec.Admin(), answered)
+			return exit.Failed("check which process uses the port, then run skiff node kill --force "+n.spec.Name, "%s is pid %d, but %s belongs to pid %d", n.spec.Name, pid, n.spec.Admin(), answered)
 		}
 	}
 	n.wanted = false
 	if err := n.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return config.Failed("", "%s: %v", n.spec.Name, err)
+		return exit.Failed("", "%s: %v", n.spec.Name, err)
 	}
 	n.recordExit(<-n.exited, Stopped)
 	return nil
@@ -236,7 +236,7 @@ func (n *node) stop() error {
 		return nil
 	}
 	if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return config.Failed("", "%s: %v", n.spec.Name, err)
+		return exit.Failed("", "%s: %v", n.spec.Name, err)
 	}
 	if n.state == Paused {
 		if err := n.signal(syscall.SIGCONT, Running); err != nil {
@@ -252,7 +252,7 @@ func (n *node) stop() error {
 	case <-n.abort.Done():
 		return n.kill(true)
 	case <-grace.C:
-		return config.Failed("skiff node kill "+n.spec.Name, "%s did not stop within %v", n.spec.Name, stopGrace)
+		return exit.Failed("skiff node kill "+n.spec.Name, "%s did not stop within %v", n.spec.Name, stopGrace)
 	}
 }
 
@@ -274,9 +274,9 @@ func (n *node) onExit(err error) {
 		return
 	}
 	switch {
-	case code == config.ExitBroken && n.maybeScheduleRestart(lived):
+	case code == exit.CodeBroken && n.maybeScheduleRestart(lived):
 		n.state = Restarting
-	case code == config.ExitRefused:
+	case code == exit.CodeRefused:
 		n.state = Refused
 		n.report("%s refused to start and stays down: %s", n.spec.Name, lastLogLine(n.where.log(n.spec.Name)))
 	default:

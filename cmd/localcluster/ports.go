@@ -6,7 +6,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/freeport"
 )
 
@@ -23,7 +23,7 @@ func freePorts(list []Spec) (err error) {
 	for i := range list {
 		for _, port := range ports(&list[i]) {
 			if *port, err = freeport.Pick(); err != nil {
-				return config.Failed("choose the first port with --port", "%v", err)
+				return exit.Failed("choose the first port with --port", "%v", err)
 			}
 		}
 	}
@@ -48,12 +48,12 @@ func checkPorts(list []Spec, exists bool) error {
 			case errors.Is(err, syscall.EADDRINUSE):
 				taken = append(taken, name)
 			case err != nil:
-				return config.Failed(otherPorts, "%s: %v", name, err)
+				return exit.Failed(otherPorts, "%s: %v", name, err)
 			}
 		}
 	}
 	if taken == nil {
 		return nil
 	}
-	return config.Failed("stop the process that uses them, or "+otherPorts, "ports in use: %s; nothing was started", strings.Join(taken, ", "))
+	return exit.Failed("stop the process that uses them, or "+otherPorts, "ports in use: %s; nothing was started", strings.Join(taken, ", "))
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // A child process holds a copy of every open socket between fork and exec. Parallel tests start processes all the time.
@@ -47,9 +47,9 @@ func TestPortConflictOfAnExistingClusterNeedsAnotherDirectory(t *testing.T) {
 	defer listener.Close()
 	port := listener.Addr().(*net.TCPAddr).Port
 	for _, exists := range []bool{false, true} {
-		exit, ok := errors.AsType[*config.ExitError](checkPorts([]Spec{{Port: port, AdminPort: port}}, exists))
-		if !ok || strings.Contains(exit.Fix, "--data") != exists {
-			t.Errorf("exists=%t: %#v", exists, exit)
+		stop, ok := errors.AsType[*exit.Error](checkPorts([]Spec{{Port: port, AdminPort: port}}, exists))
+		if !ok || strings.Contains(stop.Fix, "--data") != exists {
+			t.Errorf("exists=%t: %#v", exists, stop)
 		}
 	}
 }

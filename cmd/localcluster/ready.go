@@ -6,8 +6,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Ready is the content of the ready file: the addresses of a running cluster.
@@ -76,7 +76,7 @@ func (c *cluster) announce() error {
 		}
 		data, err := json.MarshalIndent(ready, "", "  ")
 		if err != nil {
-			return config.Failed("", "%s: %v", c.options.ReadyFile, err)
+			return exit.Failed("", "%s: %v", c.options.ReadyFile, err)
 		}
 		if err := writeFile(c.options.ReadyFile, append(data, '\n')); err != nil {
 			return err

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 )
 
@@ -53,10 +53,10 @@ func (s Secrets) prepare(nodes []Spec) error {
 		holders = append(holders, n.holder())
 	}
 	if _, err := s.PKI().Create(pki.CreateOptions{Cluster: "local", Holders: holders}, time.Now()); err != nil {
-		return config.Failed("remove "+string(s.PKI())+" to get new certificates", "%v", err)
+		return exit.Failed("remove "+string(s.PKI())+" to get new certificates", "%v", err)
 	}
 	if _, err := s.PKI().Renew(false, time.Now()); err != nil {
-		return config.Failed("remove "+string(s.PKI())+" to get new certificates", "%v", err)
+		return exit.Failed("remove "+string(s.PKI())+" to get new certificates", "%v", err)
 	}
 	password, err := s.Password()
 	if errors.Is(err, fs.ErrNotExist) {

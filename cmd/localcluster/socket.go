@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // socketPathMax is a Unix socket path length that all systems accept. The limit on macOS is 104 bytes.
@@ -17,7 +17,7 @@ const socketPathMax = 100
 func socketPath(data string) (string, error) {
 	dir, err := filepath.Abs(data)
 	if err != nil {
-		return "", config.Failed("", "%v", err)
+		return "", exit.Failed("", "%v", err)
 	}
 	path := filepath.Join(dir, "up.sock")
 	if len(path) <= socketPathMax {

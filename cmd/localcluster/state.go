@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // stateVersion is the format version of up.json.
@@ -55,14 +55,14 @@ func readState(path string) (state State, ok bool, err error) {
 		return State{}, false, nil
 	}
 	if err != nil {
-		return State{}, false, config.Failed("", "%v", err)
+		return State{}, false, exit.Failed("", "%v", err)
 	}
 	if err := json.Unmarshal(data, &state); err != nil {
-		return State{}, false, config.Failed("move the directory away, or restore the file", "%s: %v", path, err)
+		return State{}, false, exit.Failed("move the directory away, or restore the file", "%s: %v", path, err)
 	}
 	if state.Version != stateVersion {
-		return State{}, false, &config.ExitError{
-			Code: config.ExitRefused, Cause: fmt.Sprintf("%s has version %d, this binary supports version %d", path, state.Version, stateVersion),
+		return State{}, false, &exit.Error{
+			Code: exit.CodeRefused, Cause: fmt.Sprintf("%s has version %d, this binary supports version %d", path, state.Version, stateVersion),
 			Fix: "use the version that wrote it, or another --data",
 		}
 	}
@@ -72,7 +72,7 @@ func readState(path string) (state State, ok bool, err error) {
 func (s State) write(path string) error {
 	data, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
-		return config.Failed("", "%s: %v", path, err)
+		return exit.Failed("", "%s: %v", path, err)
 	}
 	return writeFile(path, append(data, '\n'))
 }
@@ -81,7 +81,7 @@ func (s State) write(path string) error {
 func writeFile(path string, data []byte) error {
 	temporary, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return config.Failed("choose a writable directory", "%v", err)
+		return exit.Failed("choose a writable directory", "%v", err)
 	}
 	_, err = temporary.Write(data)
 	err = errors.Join(err, temporary.Close())
@@ -89,7 +89,7 @@ func writeFile(path string, data []byte) error {
 		err = os.Rename(temporary.Name(), path)
 	}
 	if err != nil {
-		return config.Failed("choose a writable directory", "write %s: %v", path, errors.Join(err, os.Remove(temporary.Name())))
+		return exit.Failed("choose a writable directory", "write %s: %v", path, errors.Join(err, os.Remove(temporary.Name())))
 	}
 	return nil
 }
@@ -122,11 +122,11 @@ func (o Options) plan(old State, exists bool) (State, error) {
 func checkSizes(controllers, brokers, base int) error {
 	switch {
 	case controllers < 1 || controllers > controllersMax:
-		return config.Usage("most clusters need 3", "--controllers %d: want 1 to %d", controllers, controllersMax)
+		return exit.Usage("most clusters need 3", "--controllers %d: want 1 to %d", controllers, controllersMax)
 	case brokers < 0 || brokers > brokersMax:
-		return config.Usage("", "--brokers %d: want 0 to %d", brokers, brokersMax)
+		return exit.Usage("", "--brokers %d: want 0 to %d", brokers, brokersMax)
 	case base != 0 && (base < 1024 || base+adminBroker+portStep*max(controllers, brokers) > 65_535):
-		return config.Usage("0 picks free ports", "--port %d: the cluster needs ports from 1024 to 65535", base)
+		return exit.Usage("0 picks free ports", "--port %d: the cluster needs ports from 1024 to 65535", base)
 	}
 	return nil
 }
@@ -136,9 +136,9 @@ func checkRacks(racks []string) error {
 	for i, rack := range racks {
 		switch {
 		case rack == "" || strings.TrimSpace(rack) != rack || strings.ContainsFunc(rack, unicode.IsControl):
-			return config.Usage("write --racks a,b,c", "--racks: invalid rack name %q", rack)
+			return exit.Usage("write --racks a,b,c", "--racks: invalid rack name %q", rack)
 		case slices.Contains(racks[:i], rack):
-			return config.Usage("list each rack once; racks are assigned round-robin", "--racks: %q is listed twice", rack)
+			return exit.Usage("list each rack once; racks are assigned round-robin", "--racks: %q is listed twice", rack)
 		}
 	}
 	return nil
@@ -150,17 +150,17 @@ func (o Options) extend(old State) (State, error) {
 	fix := "omit the flag to start the existing cluster, or choose another --data"
 	switch {
 	case o.Controllers != Unset && o.Controllers != controllers:
-		return State{}, config.Usage(fix, "--controllers %d: the cluster in %s has %d", o.Controllers, o.Data, controllers)
+		return State{}, exit.Usage(fix, "--controllers %d: the cluster in %s has %d", o.Controllers, o.Data, controllers)
 	case o.Brokers != Unset && o.Brokers < brokers:
-		return State{}, config.Usage(fix, "--brokers %d: the cluster in %s has %d already", o.Brokers, o.Data, brokers)
+		return State{}, exit.Usage(fix, "--brokers %d: the cluster in %s has %d already", o.Brokers, o.Data, brokers)
 	case o.Port != Unset && o.Port != old.Base:
-		return State{}, config.Usage(fix, "--port %d: the cluster in %s was created with --port %d", o.Port, o.Data, old.Base)
+		return State{}, exit.Usage(fix, "--port %d: the cluster in %s was created with --port %d", o.Port, o.Data, old.Base)
 	case len(o.Racks) > 0 && !slices.Equal(o.Racks, old.Racks):
-		return State{}, config.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, formatRacks(old.Racks))
+		return State{}, exit.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, formatRacks(old.Racks))
 	case o.Secure && !old.Secure:
-		return State{}, config.Usage(fix, "--secure: the cluster in %s was created without it", o.Data)
+		return State{}, exit.Usage(fix, "--secure: the cluster in %s was created without it", o.Data)
 	case o.Namespaces && old.Network == nil:
-		return State{}, config.Usage(fix, "--network-namespaces: the cluster in %s was created without namespaces", o.Data)
+		return State{}, exit.Usage(fix, "--network-namespaces: the cluster in %s was created without namespaces", o.Data)
 	case o.Brokers == Unset || o.Brokers == brokers:
 		return old, nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Unset marks a numeric option that the user did not set.
@@ -107,7 +108,7 @@ func (o *Options) open() (layout, *lock, error) {
 	}
 	dir, err := filepath.Abs(o.Data)
 	if err != nil {
-		return layout{}, nil, config.Failed("", "%v", err)
+		return layout{}, nil, exit.Failed("", "%v", err)
 	}
 	if err := config.RefuseKafkaDirectory(dir, "--data"); err != nil {
 		return layout{}, nil, err
@@ -125,15 +126,15 @@ func (o *Options) open() (layout, *lock, error) {
 func (o Options) prepare(where layout) (state State, wires *network, err error) {
 	if o.ReadyFile != "" {
 		if err := os.Remove(o.ReadyFile); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return State{}, nil, config.Failed("choose another --ready-file", "%v", err)
+			return State{}, nil, exit.Failed("choose another --ready-file", "%v", err)
 		}
 	}
 	for _, line := range o.Set {
 		if key, _, ok := strings.Cut(line, "="); !ok || strings.TrimSpace(key) == "" {
-			return State{}, nil, config.Usage("write --set key=value", "--set %q is not key=value", line)
+			return State{}, nil, exit.Usage("write --set key=value", "--set %q is not key=value", line)
 		}
 		if strings.HasPrefix(line, "admin.tls") || strings.HasPrefix(line, "admin.token") {
-			return State{}, nil, config.Usage("remove the setting", "admin.tls and admin.token are not supported in a local cluster, whose admin ports are not reachable from other machines")
+			return State{}, nil, exit.Usage("remove the setting", "admin.tls and admin.token are not supported in a local cluster, whose admin ports are not reachable from other machines")
 		}
 	}
 	old, exists, err := readState(where.state())
@@ -285,12 +286,12 @@ func (c *cluster) down() error {
 		if v.State != Failed && v.State != Refused || c.removed[n] {
 			continue
 		}
-		code := config.ExitFailed
+		code := exit.CodeFailed
 		if v.State == Refused {
-			code = config.ExitRefused
+			code = exit.CodeRefused
 		}
 		path := c.where.log(n.spec.Name)
-		return &config.ExitError{Code: code, Cause: fmt.Sprintf("%s did not start (%s): %s", n.spec.Name, v.LastExit, lastLogLine(path)), Fix: "read " + path}
+		return &exit.Error{Code: code, Cause: fmt.Sprintf("%s did not start (%s): %s", n.spec.Name, v.LastExit, lastLogLine(path)), Fix: "read " + path}
 	}
 	return nil
 }
@@ -335,7 +336,7 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 		select {
 		case <-ctx.Done():
 			fix := "read " + c.where.log(waiting[0].spec.Name) + "; to keep the nodes running for a repair, add --wait 1h, and run `skiff doctor` in another shell"
-			return config.Failed(fix, "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
+			return exit.Failed(fix, "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
 		case <-time.After(pollDelay(start)):
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestReadyFileTellsHowToReachTheCluster(t *testing.T) {
@@ -105,7 +105,7 @@ func TestUpContinuesWithItsRacks(t *testing.T) {
 	}
 	for _, other := range [][]string{{"a", "b"}, {"b", "a", "c"}} {
 		o.Racks = other
-		if err := begin(t, o).wait(); config.ExitCode(err) != config.ExitUsage || !strings.Contains(err.Error(), "has a,b,c") {
+		if err := begin(t, o).wait(); exit.CodeOf(err) != exit.CodeUsage || !strings.Contains(err.Error(), "has a,b,c") {
 			t.Errorf("%q: %v", other, err)
 		}
 	}
@@ -133,7 +133,7 @@ func TestUpRefusesToMakeAnotherClusterOfOldData(t *testing.T) {
 	} {
 		other := o
 		change(&other)
-		if err := begin(t, other).wait(); config.ExitCode(err) != config.ExitUsage {
+		if err := begin(t, other).wait(); exit.CodeOf(err) != exit.CodeUsage {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -146,7 +146,7 @@ func TestSecondUpIsRefused(t *testing.T) {
 	second := o
 	second.ReadyFile = ""
 	err := begin(t, second).wait()
-	if config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), "pid "+strconv.Itoa(os.Getpid())) {
+	if exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "pid "+strconv.Itoa(os.Getpid())) {
 		t.Errorf("got %v", err)
 	}
 	if r.node("b1").State != Running {
@@ -171,7 +171,7 @@ func TestTakenPortStartsNothing(t *testing.T) {
 	defer taken.Close()
 	logsBefore := logged(t, o.Data, "c1", "\n")
 	err = begin(t, o).wait()
-	if config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), state.Nodes[1].Admin()+" (b1)") || strings.Contains(err.Error(), "\n") {
+	if exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), state.Nodes[1].Admin()+" (b1)") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v", err)
 	}
 	if logged(t, o.Data, "c1", "\n") != logsBefore {
@@ -217,13 +217,13 @@ func TestRefusedAndFailedChildrenStayDown(t *testing.T) {
 }
 
 func TestUpFailsIfAChildDoesNotStart(t *testing.T) {
-	for code, want := range map[string]int{"78": config.ExitRefused, "2": config.ExitFailed} {
+	for code, want := range map[string]int{"78": exit.CodeRefused, "2": exit.CodeFailed} {
 		o := options(t.TempDir())
 		plant(t, o.Data, "b1", "exit", code)
 		r := begin(t, o)
 		err := r.wait()
-		if config.ExitCode(err) != want || !strings.Contains(err.Error(), "told to") {
-			t.Errorf("exit %s: got %v (%d)", code, err, config.ExitCode(err))
+		if exit.CodeOf(err) != want || !strings.Contains(err.Error(), "told to") {
+			t.Errorf("exit %s: got %v (%d)", code, err, exit.CodeOf(err))
 		}
 	}
 }
@@ -235,7 +235,7 @@ func TestInitEndsWhenAQuorumNodeDies(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	if err := begin(t, o).wait(); config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), "c1 did not start") {
+	if err := begin(t, o).wait(); exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "c1 did not start") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -244,7 +244,7 @@ func TestNeverReadyNodeIsNamed(t *testing.T) {
 	o := options(t.TempDir())
 	plant(t, o.Data, "b1", "shy", "")
 	o.Wait = 2_000_000_000
-	if err := begin(t, o).wait(); config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), "b1 among them: too shy") {
+	if err := begin(t, o).wait(); exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "b1 among them: too shy") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -275,7 +275,7 @@ func TestNodeVerbs(t *testing.T) {
 	if n := r.do("b1", Kill); n.State != Stopped || n.PID != 0 || n.LastExit != "signal: killed" || alive(first) {
 		t.Errorf("kill: %+v", n)
 	}
-	if _, err := r.client.Do(context.Background(), "b1", Kill, false); config.ExitCode(err) != config.ExitFailed {
+	if _, err := r.client.Do(context.Background(), "b1", Kill, false); exit.CodeOf(err) != exit.CodeFailed {
 		t.Errorf("kill without a process: %v", err)
 	}
 	second := r.do("b1", Restart)
@@ -296,7 +296,7 @@ func TestNodeVerbs(t *testing.T) {
 		t.Errorf("kill of a paused node: %+v", n)
 	}
 	for _, c := range [][2]string{{"b9", Kill}, {"b1", "dance"}} {
-		if _, err := r.client.Do(context.Background(), c[0], c[1], false); config.ExitCode(err) != config.ExitUsage {
+		if _, err := r.client.Do(context.Background(), c[0], c[1], false); exit.CodeOf(err) != exit.CodeUsage {
 			t.Errorf("%v: %v", c, err)
 		}
 	}
@@ -372,7 +372,7 @@ func TestClientWithoutUpSaysHow(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = c.List(context.Background())
-	if config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), "cannot reach skiff up") {
+	if exit.CodeOf(err) != exit.CodeFailed || !strings.Contains(err.Error(), "cannot reach skiff up") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -56,21 +57,6 @@ type Result struct {
 	Resumed bool
 	// Warnings holds advice for the operator, for example about an even number of voters.
 	Warnings []string
-}
-
-// RefusedError is returned when the request conflicts with the nodes' state. Retrying does not help.
-type RefusedError struct {
-	// Cause describes the conflict.
-	Cause string
-	// Fix is the next step.
-	Fix string
-}
-
-// Error returns the cause.
-func (e *RefusedError) Error() string { return e.Cause }
-
-func refuse(fix, format string, args ...any) error {
-	return &RefusedError{Cause: fmt.Sprintf(format, args...), Fix: fix}
 }
 
 // ErrVoters is returned for an empty or malformed list of voters.
@@ -194,10 +180,10 @@ func (f *flow) fetchStatuses(ctx context.Context) error {
 	for i, v := range f.voters {
 		s := answers[i]
 		if s.GetNodeId() != v.NodeID {
-			return refuse("correct the list of voters, or node.id of that node", "%s is node %d, not %d", v.Address, s.GetNodeId(), v.NodeID)
+			return exit.Refused("correct the list of voters, or node.id of that node", "%s is node %d, not %d", v.Address, s.GetNodeId(), v.NodeID)
 		}
 		if other, twice := directories[string(s.GetDirectoryId())]; twice {
-			return refuse("correct the addresses", "%s and %s are the same node", other.Address, v.Address)
+			return exit.Refused("correct the addresses", "%s and %s are the same node", other.Address, v.Address)
 		}
 		directories[string(s.GetDirectoryId())] = v
 		f.status[v.NodeID] = s
@@ -227,7 +213,7 @@ func (f *flow) prepareAll(ctx context.Context) error {
 			return fmt.Errorf("prepare node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
 		}
 		if resp.GetRefusal() != "" {
-			return refuse("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal())
+			return exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal())
 		}
 	}
 	return nil
@@ -250,7 +236,7 @@ func (f *flow) commitOn(ctx context.Context, voters []Voter) error {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("commit on node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err))
 		case resp.GetRefusal() != "":
-			errs = append(errs, refuse("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal()))
+			errs = append(errs, exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal()))
 		}
 	}
 	return errors.Join(errs...)

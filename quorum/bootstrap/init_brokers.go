@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -45,7 +46,7 @@ func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
 				return err
 			}
 			if node.GetStatus().GetWiped() {
-				wiped = refuse("nothing was changed. Run `skiff doctor` with the addresses of all quorum nodes; to give that cluster up, run `skiff quorum init --new-cluster`",
+				wiped = exit.Refused("nothing was changed. Run `skiff doctor` with the addresses of all quorum nodes; to give that cluster up, run `skiff quorum init --new-cluster`",
 					"node %d at %s has lost its disk: members of an existing quorum are connecting to it", v.NodeID, v.Address)
 			}
 			uptime = max(uptime, time.Duration(node.GetUptimeMs())*time.Millisecond)
@@ -70,6 +71,6 @@ func refuseReports(at Voter, reports []*quorumv1.BrokerPosition) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	return refuse("nothing was changed. To get that cluster back, run `skiff quorum recover --dry-run` with these voters; to give it up, run `skiff quorum init --new-cluster`",
+	return exit.Refused("nothing was changed. To get that cluster back, run `skiff quorum recover --dry-run` with these voters; to give it up, run `skiff quorum init --new-cluster`",
 		"brokers of the existing cluster %s are looking for their quorum at %s (broker ids: %s)", cluster, at.Address, joinIDs(ids))
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -29,8 +30,8 @@ func initWith(t *testing.T, c *quorumtest.Cluster, voters []bootstrap.Voter, opt
 
 func wantRefused(t *testing.T, err error, words ...string) {
 	t.Helper()
-	var refused *bootstrap.RefusedError
-	if !errors.As(err, &refused) {
+	var refused *exit.Error
+	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused {
 		t.Fatalf("%v, want a refusal", err)
 	}
 	for _, w := range words {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -16,13 +17,13 @@ func (f *flow) setLevel(plan *quorumv1.Plan) error {
 		required = f.restore.Image.Level()
 	}
 	if required < 0 || required > fsm.NewestLevel {
-		return refuse("choose a supported level", "this build supports %s from 1 to %d, not %d", fsm.FeatureVersion, fsm.NewestLevel, required)
+		return exit.Refused("choose a supported level", "this build supports %s from 1 to %d, not %d", fsm.FeatureVersion, fsm.NewestLevel, required)
 	}
 	level := cmp.Or(required, fsm.NewestLevel)
 	for _, v := range f.voters {
 		newest := max(fsm.Level1, f.status[v.NodeID].GetNewestLevel())
 		if newest < required {
-			return refuse("upgrade that node first", "node %d at %s runs an older build: it supports %s up to %d, not %d",
+			return exit.Refused("upgrade that node first", "node %d at %s runs an older build: it supports %s up to %d, not %d",
 				v.NodeID, v.Address, fsm.FeatureVersion, newest, required)
 		}
 		if newest < level {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -62,7 +63,7 @@ func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 		}
 		held := f.status[v.NodeID].GetPlan()
 		if plan != nil && (plan.GetClusterId() != held.GetClusterId() || !proto.Equal(plan.GetLineage(), held.GetLineage())) {
-			return nil, refuse("these nodes belong to different clusters; start the one that does not belong here with an empty directory",
+			return nil, exit.Refused("these nodes belong to different clusters; start the one that does not belong here with an empty directory",
 				"the voters are initialised by different plans: cluster %s and cluster %s", plan.GetClusterId(), held.GetClusterId())
 		}
 		if plan == nil || plan.GetJoin() != nil {
@@ -79,7 +80,7 @@ func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 func (f *flow) checkSame(plan *quorumv1.Plan) error {
 	const fix = "nothing was changed; to change the voters of a running quorum, use `skiff quorum apply`"
 	if id := f.opts.ClusterID; id != "" && id != plan.GetClusterId() {
-		return refuse(fix, "the quorum is initialised with cluster id %s, not %s", plan.GetClusterId(), id)
+		return exit.Refused(fix, "the quorum is initialised with cluster id %s, not %s", plan.GetClusterId(), id)
 	}
 	if err := f.checkSameSource(plan); err != nil {
 		return err
@@ -88,22 +89,22 @@ func (f *flow) checkSame(plan *quorumv1.Plan) error {
 		return nil
 	}
 	if plan.GetJoin() != nil {
-		return refuse(fix, "the quorum is initialised, and its voters are not %s", f.describeWanted())
+		return exit.Refused(fix, "the quorum is initialised, and its voters are not %s", f.describeWanted())
 	}
 	if have, want := describeVoters(plan), f.describeWanted(); have != want {
-		return refuse(fix, "the quorum is initialised with voters %s, not %s", have, want)
+		return exit.Refused(fix, "the quorum is initialised with voters %s, not %s", have, want)
 	}
 	for _, v := range plan.GetVoters() {
 		found := f.status[v.GetNodeId()].GetDirectoryId()
 		if !bytes.Equal(found, v.GetDirectoryId()) {
-			return refuse(transport.LostDisk(v.GetNodeId()),
+			return exit.Refused(transport.LostDisk(v.GetNodeId()),
 				"the quorum was initialised with directory %s of node %d, which now has directory %s: its disk was wiped or replaced",
 				uuidText(v.GetDirectoryId()), v.GetNodeId(), uuidText(found))
 		}
 	}
 	// This comes last, because a node that has lost its disk after a complete restore is also not formatted.
 	if f.restore == nil && plan.GetSnapshot() != nil && !f.done() {
-		return refuse("repeat the interrupted `skiff snapshot restore` or `skiff quorum recover` to resume it",
+		return exit.Refused("repeat the interrupted `skiff snapshot restore` or `skiff quorum recover` to resume it",
 			"a recovery or a restore of cluster %s is committed on only some of the voters", plan.GetClusterId())
 	}
 	return nil
@@ -124,7 +125,7 @@ func (f *flow) checkSameSource(plan *quorumv1.Plan) error {
 		return nil
 	}
 	if other := f.restore.differs(plan); other != "" {
-		return refuse("nothing was changed. To restore anyway: stop these nodes, move their data directories away, start them with empty directories, and repeat the command with --witness for each old directory",
+		return exit.Refused("nothing was changed. To restore anyway: stop these nodes, move their data directories away, start them with empty directories, and repeat the command with --witness for each old directory",
 			"the voters are already initialised as cluster %s, by %s", plan.GetClusterId(), other)
 	}
 	// This build may encode the snapshot differently. That is harmless, because every voter already has the plan's
@@ -227,13 +228,13 @@ func (f *flow) checkUncommitted(ctx context.Context, plan *quorumv1.Plan) error 
 			continue // this voter's state is unknown
 		}
 		if s.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED {
-			return refuse("nothing was changed; complete that init, or start the nodes with empty directories",
+			return exit.Refused("nothing was changed; complete that init, or start the nodes with empty directories",
 				"node %d at %s has committed the init with voters %s", v.GetNodeId(), v.GetAddress(), describeVoters(plan))
 		}
 		free++
 	}
 	if free <= len(plan.GetVoters())/2 {
-		return refuse("start the other voters of that plan, complete that init, or start the nodes with empty directories",
+		return exit.Refused("start the other voters of that plan, complete that init, or start the nodes with empty directories",
 			"an earlier init with voters %s may have been committed: only %d of %d of them report it as uncommitted", describeVoters(plan), free, len(plan.GetVoters()))
 	}
 	return nil

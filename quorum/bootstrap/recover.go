@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
@@ -41,7 +42,7 @@ type Recovered struct {
 // Recover creates a quorum from the best surviving copy of the metadata, after the old quorum has lost its majority.
 // The voters may be empty nodes and surviving members. Options.ClusterID, if set, selects the witnesses.
 //
-// It returns a *RefusedError if the old quorum may still work. After any other error, calling it again resumes.
+// It returns a refusal if the old quorum may still work. After any other error, calling it again resumes.
 func Recover(ctx context.Context, voters []Voter, r Recovery, opts Options) (Recovered, error) {
 	if err := CheckVoters(voters); err != nil {
 		return Recovered{}, err
@@ -100,7 +101,7 @@ func (f *recoverFlow) run(ctx context.Context) error {
 	if err = f.prepareRecovery(ctx, append(report, '\n')); err == nil {
 		err = f.checkAgain(ctx)
 	}
-	if refused := (*RefusedError)(nil); errors.As(err, &refused) {
+	if refused, ok := exit.AsRefused(err); ok {
 		if err := f.abandonAll(ctx); err != nil {
 			refused.Fix = fmt.Sprintf("run the command with --abandon, because the prepared recovery could not be removed: %v", err)
 		}
@@ -171,10 +172,10 @@ func (f *recoverFlow) checkAgain(ctx context.Context) error {
 	}
 	later, err := recovery.Choose(s.witnesses())
 	if err == nil && f.choice.Misses(later) {
-		return refuse("nothing was changed; repeat the command", "newer metadata appeared during the recovery, up to offset %d", max(later.Known, later.End.Next)-1)
+		return exit.Refused("nothing was changed; repeat the command", "newer metadata appeared during the recovery, up to offset %d", max(later.Known, later.End.Next)-1)
 	}
 	if err != nil && !errors.Is(err, recovery.ErrNoCopy) { // the copy is staged, so its source is no longer needed
-		return refuse("nothing was changed; repeat the command", "%v", err)
+		return exit.Refused("nothing was changed; repeat the command", "%v", err)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -80,7 +81,7 @@ func (f *recoverFlow) prepareRecovery(ctx context.Context, report []byte) error 
 			return fmt.Errorf("prepare node %d at %s: %w", v.NodeID, v.Address, err)
 		}
 		if refusal != "" {
-			return refuse("nothing was changed; run `skiff doctor`", "node %d at %s rejected the recovery: %s", v.NodeID, v.Address, refusal)
+			return exit.Refused("nothing was changed; run `skiff doctor`", "node %d at %s rejected the recovery: %s", v.NodeID, v.Address, refusal)
 		}
 	}
 	return nil
@@ -118,7 +119,7 @@ func (f *flow) checkNotCommitted(ctx context.Context, plan *quorumv1.Plan) error
 	for _, v := range plan.GetVoters() {
 		s, err := f.nodes.status(ctx, v.GetAddress())
 		if holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) {
-			return refuse("nothing was changed; complete it by repeating its command with --voters "+describeVoters(plan),
+			return exit.Refused("nothing was changed; complete it by repeating its command with --voters "+describeVoters(plan),
 				"node %d has already committed plan %s", v.GetNodeId(), uuidText(plan.GetPlanId()))
 		}
 		if err == nil && s.GetNodeId() == v.GetNodeId() {
@@ -126,14 +127,14 @@ func (f *flow) checkNotCommitted(ctx context.Context, plan *quorumv1.Plan) error
 		}
 	}
 	if free <= len(plan.GetVoters())/2 {
-		return refuse("nothing was changed; start those voters, with empty directories if their disks are lost",
+		return exit.Refused("nothing was changed; start those voters, with empty directories if their disks are lost",
 			"an earlier plan with voters %s may have been committed: only %d of them respond", describeVoters(plan), free)
 	}
 	return nil
 }
 
 // Abandon removes a recovery that is prepared on the voters, so that survivors run their old quorum again. It returns
-// the ids of the nodes that had one. It returns a *RefusedError if the recovery may be committed on any node. With
+// the ids of the nodes that had one. It returns a refusal if the recovery may be committed on any node. With
 // dryRun it changes nothing.
 func Abandon(ctx context.Context, voters []Voter, dryRun bool, opts Options) (ids []int32, err error) {
 	if err := CheckVoters(voters); err != nil {
@@ -178,7 +179,7 @@ func (f *flow) abandonOn(ctx context.Context, v Voter, plan *quorumv1.Plan) erro
 		return fmt.Errorf("abandon the recovery on node %d at %s: %w", v.NodeID, v.Address, err)
 	}
 	if resp.GetRefusal() != "" {
-		return refuse("complete the recovery: repeat the command without --abandon", "%s", resp.GetRefusal())
+		return exit.Refused("complete the recovery: repeat the command without --abandon", "%s", resp.GetRefusal())
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
@@ -19,7 +20,7 @@ const fixNoRecovery = "nothing was changed; run `skiff doctor`. To replace a los
 func (f *recoverFlow) refuseIfLeaderKnown(s *survey) error {
 	for _, m := range s.members {
 		if leader := m.status.GetLeaderId(); leader >= 0 && !f.rolledBack {
-			return refuse(fixNoRecovery, "the quorum has not lost its majority: node %d reports that node %d is the leader", m.NodeID, leader)
+			return exit.Refused(fixNoRecovery, "the quorum has not lost its majority: node %d reports that node %d is the leader", m.NodeID, leader)
 		}
 	}
 	return nil
@@ -30,7 +31,7 @@ func (f *recoverFlow) refuseIfLeaderKnown(s *survey) error {
 func (f *recoverFlow) refuseIfDiverged(s *survey) error {
 	for _, m := range s.members {
 		if i := slices.IndexFunc(m.brokers, (*quorumv1.BrokerPosition).GetLost); i >= 0 && !f.rolledBack && m.lineage == f.choice.Source.Lineage {
-			return refuse("nothing was changed. Choose one copy. To keep the node's metadata, stop the broker and wait 10 s. "+
+			return exit.Refused("nothing was changed. Choose one copy. To keep the node's metadata, stop the broker and wait 10 s. "+
 				"To keep the broker's metadata, start the other quorum nodes and add them to --voters. "+
 				"If their disks are lost, start this node with an empty directory instead, and stop the brokers that have followed it",
 				"the quorum's disks were rolled back: broker %d and node %d have different committed records at the same offsets", m.brokers[i].GetBrokerId(), m.NodeID)
@@ -56,10 +57,10 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 		}
 	}
 	if ids := recovery.Electable(survivors); ids != nil && !f.rolledBack {
-		return nil, refuse(fix, "the quorum has not lost its majority: nodes %s can elect a leader", joinIDs(ids))
+		return nil, exit.Refused(fix, "the quorum has not lost its majority: nodes %s can elect a leader", joinIDs(ids))
 	}
 	if ids := recovery.Electable(slices.DeleteFunc(survivors, f.isNewVoter)); ids != nil { // possible only after a rollback
-		return nil, refuse("nothing was changed; add them to --voters, or stop them and name them in --lost",
+		return nil, exit.Refused("nothing was changed; add them to --voters, or stop them and name them in --lost",
 			"nodes %s would keep running as a second quorum", joinIDs(ids))
 	}
 	if err := f.refuseIfDiverged(s); err != nil {
@@ -79,7 +80,7 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 		}
 	}
 	if slices.ContainsFunc(missing, func(id int32) bool { return !slices.Contains(f.Lost, id) }) {
-		return nil, refuse("nothing was changed. If their disks exist, start them. Only if you know that they are not running anywhere, add --lost "+strings.ReplaceAll(joinIDs(missing), " ", ""),
+		return nil, exit.Refused("nothing was changed. If their disks exist, start them. Only if you know that they are not running anywhere, add --lost "+strings.ReplaceAll(joinIDs(missing), " ", ""),
 			"these members do not respond: %s. They may be stopped, or still working behind a network partition; this command cannot tell", joinIDs(missing))
 	}
 	return unreachable, nil
@@ -95,7 +96,7 @@ func (f *recoverFlow) refuseIfOldQuorumReturned(ctx context.Context, committed V
 	f.nodes.pollStatuses(ctx, f.addresses, answers) // unreachable nodes count as stopped
 	for _, s := range answers {
 		if s.GetPlan().GetClusterId() == f.plan.GetClusterId() && s.GetLeaderId() >= 0 {
-			return refuse(fixOldQuorumReturned, "the old quorum works again: node %d reports that node %d is the leader", s.GetNodeId(), s.GetLeaderId())
+			return exit.Refused(fixOldQuorumReturned, "the old quorum works again: node %d reports that node %d is the leader", s.GetNodeId(), s.GetLeaderId())
 		}
 	}
 	first, err := f.nodes.download(ctx, committed.Address, &quorumv1.DownloadCopyRequest{
@@ -138,7 +139,7 @@ func (f *flow) refuseIfBrokerHasController(ctx context.Context, img *fsm.Image, 
 			if errs[i] != nil {
 				failed, lastErr = append(failed, b.ID), errs[i]
 			} else if controllers[i] >= 0 {
-				return refuse(fix, "a quorum of cluster %s is running: broker %d reports that node %d is the active controller", img.ClusterID(), b.ID, controllers[i])
+				return exit.Refused(fix, "a quorum of cluster %s is running: broker %d reports that node %d is the active controller", img.ClusterID(), b.ID, controllers[i])
 			}
 		}
 	}

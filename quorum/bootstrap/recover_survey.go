@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/recovery"
@@ -80,9 +81,9 @@ func (f *recoverFlow) collect(ctx context.Context) (*survey, error) {
 func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 	switch f.choice, err = recovery.Choose(s.witnesses()); {
 	case errors.Is(err, recovery.ErrNoCopy):
-		return refuse("start a surviving quorum node, or a broker that has these nodes in controller.quorum.bootstrap.servers; or pass a data directory with --witness; or restore a backup (docs/operate/recovery.md)", "%v", err)
+		return exit.Refused("start a surviving quorum node, or a broker that has these nodes in controller.quorum.bootstrap.servers; or pass a data directory with --witness; or restore a backup (docs/operate/recovery.md)", "%v", err)
 	case err != nil:
-		return refuse("stop the process that does not belong here, or select a cluster with --cluster-id", "%v", err)
+		return exit.Refused("stop the process that does not belong here, or select a cluster with --cluster-id", "%v", err)
 	}
 	source, end := f.choice.Source, f.choice.End
 	loaded := func() bool {
@@ -126,7 +127,7 @@ func (f *recoverFlow) refuseIfOvertaken(s *survey) error {
 			return a.UUID == c.Lineage.UUID && a.ForkOffset < c.Committed.Next
 		}) {
 			source := f.choice.Source
-			return refuse(fmt.Sprintf("nothing was changed. To keep that metadata, start the nodes of lineage %s with empty directories; to drop it, stop or omit %s", source.Lineage, c.Name),
+			return exit.Refused(fmt.Sprintf("nothing was changed. To keep that metadata, start the nodes of lineage %s with empty directories; to drop it, stop or omit %s", source.Lineage, c.Name),
 				"%s has lineage %s, which has never had an active controller, and lacks committed metadata that %s has", source.Name, source.Lineage, c.Name)
 		}
 	}

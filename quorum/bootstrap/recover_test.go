@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -50,8 +51,8 @@ func loseMajority(c *quorumtest.Cluster) *fsm.Image {
 
 func wantRecoveryRefused(t *testing.T, err error, text string) {
 	t.Helper()
-	var refused *bootstrap.RefusedError
-	if !errors.As(err, &refused) || !strings.Contains(refused.Cause+refused.Fix, text) {
+	var refused *exit.Error
+	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause+refused.Fix, text) {
 		t.Fatalf("got %v, want a refusal with %q", err, text)
 	}
 }

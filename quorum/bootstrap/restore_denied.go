@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 
 	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // refuseDeniedVoters refuses a voter whose certificate the restored metadata denies. The other voters and the brokers would
@@ -17,7 +18,7 @@ func (f *flow) refuseDeniedVoters() error {
 		}
 		holder, err := f.opts.TLS.Holder(certificate)
 		if name, denied := list.Covers(holder); err == nil && denied {
-			return refuse("nothing was changed; give the node an unused id and a new certificate, or leave it out of --voters and add it after `skiff pki allow "+name+"`",
+			return exit.Refused("nothing was changed; give the node an unused id and a new certificate, or leave it out of --voters and add it after `skiff pki allow "+name+"`",
 				"the metadata denies %s, which covers the certificate of node %d", name, v.NodeID)
 		}
 	}

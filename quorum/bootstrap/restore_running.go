@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -43,7 +44,7 @@ func (f *flow) refuseIfRunning(ctx context.Context) error {
 	if len(ids) == 0 {
 		return f.refuseIfBrokerHasController(ctx, f.restore.Image, f.restore.AskBroker, "nothing was changed; run `skiff doctor` on that broker's host")
 	}
-	return refuse(fix, "a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
+	return exit.Refused(fix, "a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
 		f.restore.Image.ClusterID(), len(ids), voters, joinIDs(ids))
 }
 

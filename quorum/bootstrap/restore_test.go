@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -267,7 +268,7 @@ func TestInitDoesNotEndARestore(t *testing.T) {
 			}
 			_, err = initWith(t, c, c.Voters(), bootstrap.Options{})
 			wantRefused(t, err, "a restore of cluster")
-			var refused *bootstrap.RefusedError
+			var refused *exit.Error
 			if errors.As(err, &refused) && !strings.Contains(refused.Fix, "snapshot restore") {
 				t.Errorf("fix %q", refused.Fix)
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -61,7 +62,7 @@ func (f *flow) stage(ctx context.Context, v Voter) error {
 		return fmt.Errorf("upload the snapshot to node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
 	}
 	if refusal != "" {
-		return refuse("check the node with skiff quorum status", "node %d at %s rejected the snapshot: %s", v.NodeID, v.Address, refusal)
+		return exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the snapshot: %s", v.NodeID, v.Address, refusal)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/test/crash"
@@ -116,7 +117,7 @@ func TestRecoveryEndsWhereverTheSurvivorIsKilled(t *testing.T) {
 			if first, err = recoverSurvivor(ctx, dir); err != nil {
 				first = bootstrap.Recovered{}
 			}
-			if errors.As(err, new(*bootstrap.RefusedError)) {
+			if exit.CodeOf(err) == exit.CodeRefused {
 				t.Errorf("the first attempt: %v", err)
 			}
 		},

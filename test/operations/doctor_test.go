@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/internal/pki/pkitest"
 	"github.com/skiffmq/skiff/test/harness"
@@ -34,8 +34,8 @@ func awaitCause(t *testing.T, c toolRunner, kind, text string) {
 			Problems []struct{ Kind, Cause, Fix string }
 		}
 		out, err := c.Skiff("doctor", "-o", "json")
-		exit, failed := errors.AsType[*exec.ExitError](err)
-		if json.Unmarshal([]byte(out), &report) != nil || failed == report.Healthy || failed && exit.ExitCode() != config.ExitUnhealthy {
+		stopped, failed := errors.AsType[*exec.ExitError](err)
+		if json.Unmarshal([]byte(out), &report) != nil || failed == report.Healthy || failed && stopped.ExitCode() != exit.CodeUnhealthy {
 			t.Fatalf("%v: %s", err, out)
 		}
 		if report.Healthy && kind == "" {

@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -118,8 +118,8 @@ func (o *operator) addBroker(id int32) {
 // awaitRefusal waits until a machine's process has exited with code 78.
 func (o *operator) awaitRefusal(name string) {
 	o.t.Helper()
-	if code := o.awaitExit(name); code != config.ExitRefused {
-		o.t.Fatalf("%s exited with code %d, want %d", name, code, config.ExitRefused)
+	if code := o.awaitExit(name); code != exit.CodeRefused {
+		o.t.Fatalf("%s exited with code %d, want %d", name, code, exit.CodeRefused)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -217,8 +217,8 @@ func (o *operator) shell(line string) (output string) {
 		}
 		o.failures++
 		// If a command that must be refused has succeeded, a later refusal would only show that the change was made.
-		notRefused := code == config.ExitOK && want != strconv.Itoa(config.ExitUnhealthy)
-		if code == config.ExitUsage || notRefused || ctx.Err() != nil {
+		notRefused := code == exit.CodeOK && want != strconv.Itoa(exit.CodeUnhealthy)
+		if code == exit.CodeUsage || notRefused || ctx.Err() != nil {
 			o.t.Fatalf("%s: %v, want exit code %s\n%s%s", line, err, want, output, out)
 		}
 		output = string(out) + "\n"

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -287,8 +287,8 @@ func (d *disaster) checkConfirmIsWithheld() {
 func (d *disaster) recoverWith(option string) (result recoverOutput, unhealthy bool) {
 	harness.Eventually(d.t, patience, "recover "+option, func() error {
 		out, err := d.Skiff("quorum", "recover", "-o", "json", "--voters", voterList(d.Cluster, d.quorum), option)
-		exit, failed := errors.AsType[*exec.ExitError](err)
-		if unhealthy = failed && exit.ExitCode() == config.ExitUnhealthy; err != nil && !unhealthy {
+		stopped, failed := errors.AsType[*exec.ExitError](err)
+		if unhealthy = failed && stopped.ExitCode() == exit.CodeUnhealthy; err != nil && !unhealthy {
 			return err
 		}
 		return json.Unmarshal([]byte(out), &result)

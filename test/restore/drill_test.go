@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/test/harness"
 )
@@ -43,7 +43,7 @@ func brokerAt(t *testing.T, of *harness.Cluster, broker localcluster.Node, quoru
 // wantForeign checks that a broker refused a quorum permanently and named the next step.
 func wantForeign(t *testing.T, output string, code int, words ...string) {
 	t.Helper()
-	if code != config.ExitRefused {
+	if code != exit.CodeRefused {
 		t.Errorf("exit %d, want 78:\n%s", code, output)
 	}
 	for _, w := range append(words, "fix") {
@@ -121,7 +121,7 @@ func TestDirectoryOfTheLostQuorumIsRefused(t *testing.T) {
 	c.StopNode("c3")
 	for range 2 {
 		output, code := run(t, refusal, "quorumd", "--config", filepath.Join(c.Dir(), "conf", "c3.properties"), "--data", filepath.Join(old, back.Name))
-		if code != config.ExitRefused || !strings.Contains(output, "superseded") || !strings.Contains(output, lost.UUID.String()) || !strings.Contains(output, "skiff quorum rejoin") {
+		if code != exit.CodeRefused || !strings.Contains(output, "superseded") || !strings.Contains(output, lost.UUID.String()) || !strings.Contains(output, "skiff quorum rejoin") {
 			t.Errorf("exit %d, want 78 and the reason:\n%s", code, output)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/test/records"
 )
@@ -206,7 +206,7 @@ func (s *stage) doctor(binary string, secure bool) func(context.Context) diagnos
 		var stdout, stderr bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &stdout, &stderr
 		err := cmd.Run()
-		if d.exitCode = cmd.ProcessState.ExitCode(); d.exitCode == config.ExitUnhealthy {
+		if d.exitCode = cmd.ProcessState.ExitCode(); d.exitCode == exit.CodeUnhealthy {
 			err = json.Unmarshal(stdout.Bytes(), &d)
 		}
 		d.output = stdout.String() + stderr.String()

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // diagnosisDelayMax is how long a client may fail before `skiff doctor` must name the cause.
@@ -42,8 +42,8 @@ func (s site) isNamedBy(p problem) bool {
 // check returns an error unless the first problem names one of the sites, because an operator repairs that first. With
 // each, the diagnosis must name the other sites too.
 func (d diagnosis) check(sites []site, each bool) error {
-	if d.exitCode != config.ExitUnhealthy {
-		return fmt.Errorf("doctor exits with %d, want %d", d.exitCode, config.ExitUnhealthy)
+	if d.exitCode != exit.CodeUnhealthy {
+		return fmt.Errorf("doctor exits with %d, want %d", d.exitCode, exit.CodeUnhealthy)
 	}
 	for _, s := range sites {
 		if each && !slices.ContainsFunc(d.Problems, s.isNamedBy) {

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 const (
@@ -112,7 +112,7 @@ func (s *service) supervise(binary string, args []string) error {
 		if _, err := fmt.Fprintf(log, "--- %v: %v\n", args, cmd.ProcessState); err != nil {
 			return err
 		}
-		if code := cmd.ProcessState.ExitCode(); stopped || code == 0 || code == config.ExitUsage || code == config.ExitRefused {
+		if code := cmd.ProcessState.ExitCode(); stopped || code == 0 || code == exit.CodeUsage || code == exit.CodeRefused {
 			return nil
 		}
 		select {

@@ -22,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/privatefiles"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
@@ -95,7 +96,7 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	defer daemon.WatchTLS(stores)()
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
-		return config.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
+		return exit.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
 	}
 	broker, err := openWhenSpace(ctx, settings)
 	if broker == nil {
@@ -225,22 +226,19 @@ func topicDefaults(cfg *config.Broker) topicconfig.Static {
 
 // exitError adds an exit code and a next step to the error that stopped the broker.
 func exitError(err error) error {
-	var exit *config.ExitError
-	var refused *brokerd.RefusedError
+	var stop *exit.Error
 	var network *net.OpError
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &exit):
-		return exit
-	case errors.As(err, &refused):
-		return &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
+	case errors.As(err, &stop):
+		return stop
 	case errors.As(err, &network) && network.Op == "listen":
-		return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "stop the process that uses the port, or change listeners", Err: err}
+		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: "stop the process that uses the port, or change listeners", Err: err}
 	case errors.Is(err, syscall.ENOSPC):
-		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "the file system had accepted data that it could not store; free disk space, then restart the broker; `skiff broker purge --data-dir DIR --yes` removes the data of deleted topics", Err: err}
+		return &exit.Error{Code: exit.CodeBroken, Cause: err.Error(), Fix: "the file system had accepted data that it could not store; free disk space, then restart the broker; `skiff broker purge --data-dir DIR --yes` removes the data of deleted topics", Err: err}
 	case errors.Is(err, replica.ErrStorage):
-		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "check the disk, or remove the failed directory from log.dirs if there are others; then restart the broker", Err: err}
+		return &exit.Error{Code: exit.CodeBroken, Cause: err.Error(), Fix: "check the disk, or remove the failed directory from log.dirs if there are others; then restart the broker", Err: err}
 	default:
 		return fmt.Errorf("brokerd: %w", err)
 	}

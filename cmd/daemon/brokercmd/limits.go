@@ -7,6 +7,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // serverLimits converts the configured limits for the Kafka server.
@@ -32,7 +33,7 @@ func serverLimits(cfg *config.Broker) kafka.Limits {
 func checkMemory(cfg *config.Broker, memoryLimit int64) (warnings []string, err error) {
 	budgets := brokerd.BudgetsFor(memoryLimit)
 	if asked := int64(cfg.RequestBytesMax); asked > max(budgets.Requests, kafkaRequestBytes) {
-		return nil, config.Usage("lower socket.request.max.bytes, or remove it; a request may use an eighth of the broker's memory, and at most 256 MiB",
+		return nil, exit.Usage("lower socket.request.max.bytes, or remove it; a request may use an eighth of the broker's memory, and at most 256 MiB",
 			"configuration: socket.request.max.bytes = %d, but this broker can hold requests of at most %d bytes", asked, budgets.Requests)
 	}
 	for _, l := range []struct {

@@ -92,12 +92,12 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	go func() { daemon.LogWarnings(ctx, logger, daemon.CheckAddresses(ctx, cfg.CheckAddresses)) }()
 	listener, err := net.Listen("tcp", cfg.Listener.Address())
 	if err != nil {
-		return config.Failed("stop the process that uses the port, or change listeners", "listen for the quorum: %v", err)
+		return exit.Failed("stop the process that uses the port, or change listeners", "listen for the quorum: %v", err)
 	}
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
 		listener.Close()
-		return config.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
+		return exit.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
 	}
 	registry := daemon.NewRegistry()
 	if err := quorum.CollectRaftMetrics(registry); err != nil {
@@ -190,21 +190,17 @@ func exitError(err error) error {
 	var stop *exit.Error
 	switch {
 	case errors.As(err, &stop):
-		return &config.ExitError{Code: stop.Code, Cause: stop.Cause, Fix: stop.Fix, Err: err}
+		return stop
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
-		return config.Failed("stop the other process, or use a different data directory", "%v", err)
+		return exit.Failed("stop the other process, or use a different data directory", "%v", err)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: privatefiles.MakeWritableHint(), Err: err}
+		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: privatefiles.MakeWritableHint(), Err: err}
 	case err == nil:
 		return nil
 	}
 	var file *fs.PathError
 	if errors.As(err, &file) {
-		return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "check that the data directory exists and that this user may write to it", Err: err}
-	}
-	var exit *config.ExitError
-	if errors.As(err, &exit) {
-		return exit
+		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: "check that the data directory exists and that this user may write to it", Err: err}
 	}
 	return fmt.Errorf("quorumd: %w", err)
 }

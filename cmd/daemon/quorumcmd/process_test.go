@@ -21,6 +21,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/freeport"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -330,8 +331,8 @@ func TestDifferingInitIsRefused(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	_, err := bootstrap.Init(ctx, voters(ps[:2]...), bootstrap.Options{})
-	var refused *bootstrap.RefusedError
-	if !errors.As(err, &refused) || !strings.Contains(refused.Cause, ps[2].addr) {
+	var refused *exit.Error
+	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, ps[2].addr) {
 		t.Errorf("%v", err)
 	}
 	if again, err := bootstrap.Init(ctx, voters(ps...), bootstrap.Options{}); err != nil || !again.AlreadyInitialised {

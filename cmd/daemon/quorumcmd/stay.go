@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/principal"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -16,7 +17,7 @@ import (
 
 // stay returns the handler of refusal.stay. It also keeps the quorum port open, for `skiff doctor`.
 func stay(cfg *config.Quorum, logger hclog.Logger) daemon.Stay {
-	serve := func(ctx context.Context, refusal *config.ExitError) error {
+	serve := func(ctx context.Context, refusal *exit.Error) error {
 		store, err := daemon.OpenControllerTLS(cfg.Node, principal.Controller, logger)
 		if err != nil {
 			return err

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -45,7 +45,7 @@ func aclNumber(enumeration, word string, otherwise int32) (int32, error) {
 	}
 	n, ok := fsm.ACLNumber(enumeration, strings.ToLower(wordBoundary.ReplaceAllString(word, "$1-$2")))
 	if !ok {
-		return 0, config.Usage("use one of "+aclWords[enumeration], "%q is not a valid ACL %s", word, enumeration)
+		return 0, exit.Usage("use one of "+aclWords[enumeration], "%q is not a valid ACL %s", word, enumeration)
 	}
 	return n, nil
 }
@@ -85,7 +85,7 @@ func (a *aclFlags) numbers(any, pattern, permission int32) (resource, patternTyp
 // entries returns one ACL entry per operation.
 func (a *aclFlags) entries() ([]*metadatav1.AccessControlEntry, error) {
 	if a.resource == "" || a.principal == "" || len(a.operations) == 0 || (a.name == "" && a.resource != "cluster") {
-		return nil, config.Usage("skiff acl add --allow-principal User:alice --operation read --topic orders", "an ACL needs a principal, an operation and a resource")
+		return nil, exit.Usage("skiff acl add --allow-principal User:alice --operation read --topic orders", "an ACL needs a principal, an operation and a resource")
 	}
 	resource, pattern, permission, operations, err := a.numbers(0, aclLiteral, aclAllow)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // kafkaACLFlags are the flags of kafka-acls.sh. One command line can describe many ACLs.
@@ -63,7 +63,7 @@ func (k *kafkaACLFlags) check() error {
 	if problem == "" {
 		return nil
 	}
-	return config.Usage("skiff acl add --help", "%s", problem)
+	return exit.Usage("skiff acl add --help", "%s", problem)
 }
 
 // operationsOn returns the operations for a resource type.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -38,7 +38,7 @@ ACL of a user, pass --principal.`,
 func (k *kafkaACLFlags) removals() ([]*controllerv1.AclFilter, error) {
 	return expandACLs(k, aclFlags{pattern: "literal", host: "*", operations: []string{"all"}}, func(a *aclFlags) ([]*controllerv1.AclFilter, error) {
 		if a.resource+a.name+a.pattern+a.principal+a.host+a.permission == "" && len(a.operations) == 0 {
-			return nil, config.Usage("pass at least one filter, for example --principal User:alice", "no ACL filter was given")
+			return nil, exit.Usage("pass at least one filter, for example --principal User:alice", "no ACL filter was given")
 		}
 		return a.filters()
 	})

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -47,7 +47,7 @@ func parseMoment(text string, now time.Time) (*quorumv1.AsOf, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return at(t), nil
 	}
-	return nil, config.Usage("use a metadata offset (8123), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "%q is not a metadata offset, a time or a duration", text)
+	return nil, exit.Usage("use a metadata offset (8123), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "%q is not a metadata offset, a time or a duration", text)
 }
 
 // isOffset reports whether a moment is a metadata offset.
@@ -95,7 +95,7 @@ func (f *finder) readAsOf(ctx context.Context, moment string, read func(*client.
 		return nil, err
 	}
 	if ms := at.GetTimeMs(); ms > now.Add(maxClockSkew).UnixMilli() {
-		return nil, config.Usage("omit --as-of to see the current state", "--as-of %s is in the future: the current time is %s", moment, timeText(now.UnixMilli()))
+		return nil, exit.Usage("omit --as-of to see the current state", "--as-of %s is in the future: the current time is %s", moment, timeText(now.UnixMilli()))
 	}
 	var img *fsm.Image
 	err = f.tryNodes(ctx, "metadata as of "+moment, func(c *client.Client, address string) error {
@@ -135,7 +135,7 @@ func (r query[Q, A]) run(f *finder, cmd *cobra.Command, req Q) (resp A, err erro
 }
 
 // missingAsOf returns the error for a topic that did not exist at the time of --as-of.
-func missingAsOf(img *fsm.Image, topic string) *config.ExitError {
-	return config.Failed("`skiff history "+topic+"` shows when the topic existed; pass one of its offsets or times to --as-of",
+func missingAsOf(img *fsm.Image, topic string) *exit.Error {
+	return exit.Failed("`skiff history "+topic+"` shows when the topic existed; pass one of its offsets or times to --as-of",
 		"topic %s did not exist at that time (metadata offset %d)", topic, img.AppliedOffset())
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // benchFlags are the flags of every benchmark.
@@ -38,7 +38,7 @@ type measurement func(c *bench.Cluster, ctx context.Context, n int, s syscall.Si
 // repeat runs a benchmark and prints the results. If a run fails, it still prints the earlier ones.
 func (f *benchFlags) repeat(cmd *cobra.Command, what string, run measurement) error {
 	if f.runs < 1 {
-		return config.Usage("-n 20", "-n is %d, and must be at least 1", f.runs)
+		return exit.Usage("-n 20", "-n is %d, and must be at least 1", f.runs)
 	}
 	cluster, err := bench.Attach(f.data)
 	if err != nil {
@@ -53,7 +53,7 @@ func (f *benchFlags) repeat(cmd *cobra.Command, what string, run measurement) er
 		took, err := run(cluster, cmd.Context(), n, signal)
 		if err != nil {
 			_ = runs.Print(cmd.OutOrStdout(), what) // the run's error is more useful than a print error
-			return config.Failed("check `skiff node list` and the logs in the data directory", "run %d of %d: %v", n+1, f.runs, err)
+			return exit.Failed("check `skiff node list` and the logs in the data directory", "run %d of %d: %v", n+1, f.runs, err)
 		}
 		runs = append(runs, took)
 	}

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func (f *benchFlags) idle() *cobra.Command {
@@ -15,7 +15,7 @@ func (f *benchFlags) idle() *cobra.Command {
 		Use: "idle", Short: "Measure the CPU and memory use of each idle process", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.runs < 1 || span <= 0 {
-				return config.Usage("-n 1 --span 60s", "-n is %d and --span %v; both must be positive", f.runs, span)
+				return exit.Usage("-n 1 --span 60s", "-n is %d and --span %v; both must be positive", f.runs, span)
 			}
 			cluster, err := bench.Attach(f.data)
 			if err != nil {
@@ -37,11 +37,11 @@ func (f *benchFlags) idle() *cobra.Command {
 func idleOnce(cmd *cobra.Command, cluster *bench.Cluster, warmup, span time.Duration) error {
 	processes, err := cluster.Processes(cmd.Context())
 	if err != nil {
-		return config.Failed("start the stopped nodes with `skiff node restart NAME`", "%v", err)
+		return exit.Failed("start the stopped nodes with `skiff node restart NAME`", "%v", err)
 	}
 	figures, err := bench.Idle(cmd.Context(), processes, warmup, span)
 	if err != nil {
-		return config.Failed("`skiff node list` shows which processes are running", "%v", err)
+		return exit.Failed("`skiff node list` shows which processes are running", "%v", err)
 	}
 	return bench.PrintIdle(cmd.OutOrStdout(), figures)
 }

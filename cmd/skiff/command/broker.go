@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // brokerCommand reads from the quorum, because Kafka's Metadata response omits brokers that are down.
@@ -80,7 +80,7 @@ func brokerState(b *fsm.Broker) string {
 func parseBroker(text string) (int32, error) {
 	id, err := strconv.ParseInt(text, 10, 32)
 	if err != nil || id < 0 {
-		return 0, config.Usage("skiff broker list", "%q is not a valid broker id", text)
+		return 0, exit.Usage("skiff broker list", "%q is not a valid broker id", text)
 	}
 	return int32(id), nil
 }

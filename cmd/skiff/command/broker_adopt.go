@@ -11,9 +11,9 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // adoptResult is what adopt prints.
@@ -77,10 +77,10 @@ To attach a broker that belongs to a different cluster, also pass --cluster-id.`
 
 func (a *adopting) run(cmd *cobra.Command) (err error) {
 	if len(a.dirs) == 0 {
-		return config.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
+		return exit.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
 	}
 	if a.yes && a.dryRun {
-		return config.Usage("pass only one of them", "--yes and --dry-run cannot be combined")
+		return exit.Usage("pass only one of them", "--yes and --dry-run cannot be combined")
 	}
 	theirs, err := a.f.image(cmd)
 	if err != nil {
@@ -88,7 +88,7 @@ func (a *adopting) run(cmd *cobra.Command) (err error) {
 	}
 	dirs, err := absolute(a.dirs)
 	if err != nil {
-		return config.Failed("", "%v", err)
+		return exit.Failed("", "%v", err)
 	}
 	plan, err := brokerd.PlanAdoption(brokerd.AdoptConfig{
 		Dirs: dirs, MetadataDir: a.metadataDir, Theirs: theirs, ClusterID: a.clusterID,
@@ -118,7 +118,7 @@ func (a *adopting) apply(cmd *cobra.Command, plan *brokerd.Adoption, result adop
 	result.Changed = a.yes && plan.NotNeeded == ""
 	if result.Changed {
 		if err := plan.Run(); err != nil {
-			return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("adopt: %v", err), Fix: "repeat the command; it resumes where it stopped", Err: err}
+			return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("adopt: %v", err), Fix: "repeat the command; it resumes where it stopped", Err: err}
 		}
 	}
 	if err := output.Print(cmd.OutOrStdout(), a.f.format, result, result.table()); err != nil {
@@ -132,17 +132,17 @@ func (a *adopting) apply(cmd *cobra.Command, plan *brokerd.Adoption, result adop
 	case a.dryRun:
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 	default:
-		return config.Usage("repeat the command with --yes", "nothing was changed: the changes above require --yes")
+		return exit.Usage("repeat the command with --yes", "nothing was changed: the changes above require --yes")
 	}
 	return nil
 }
 
 func adoptError(err error) error {
-	var refused *brokerd.RefusedError
+	var refused *exit.Error
 	if errors.As(err, &refused) {
-		return &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
+		return refused
 	}
-	return config.Failed("", "adopt: %v", err)
+	return exit.Failed("", "adopt: %v", err)
 }
 
 func describeAdoption(dir string, plan *brokerd.Adoption, theirs *fsm.Image) adoptResult {

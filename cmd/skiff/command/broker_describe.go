@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // describedBroker is the output of describe.
@@ -52,7 +52,7 @@ func (f *finder) brokerDescribe() *cobra.Command {
 			}
 			b, ok := img.Broker(id)
 			if !ok {
-				return config.Failed("skiff broker list", "no broker %d is registered", id)
+				return exit.Failed("skiff broker list", "no broker %d is registered", id)
 			}
 			d := describeBroker(img, b)
 			return output.Print(cmd.OutOrStdout(), f.format, d, d.table())

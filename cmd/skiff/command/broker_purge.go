@@ -11,8 +11,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // strayReplica is one stray in the output of purge.
@@ -72,10 +72,10 @@ restore is confirmed, deleting them requires --force.`,
 
 func (p *purging) run(cmd *cobra.Command) error {
 	if p.dir == "" {
-		return config.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
+		return exit.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
 	}
 	if _, err := os.Stat(filepath.Join(p.dir, stray.Dir)); err != nil {
-		return config.Failed("pass a directory from the broker's log.dirs", "%s is not a broker's data directory: %v", p.dir, err)
+		return exit.Failed("pass a directory from the broker's log.dirs", "%s is not a broker's data directory: %v", p.dir, err)
 	}
 	if p.yes && !p.force {
 		if err := p.checkConfirmed(); err != nil {
@@ -84,7 +84,7 @@ func (p *purging) run(cmd *cobra.Command) error {
 	}
 	store, err := stray.Open(p.dir, nil)
 	if err != nil {
-		return config.Failed("", "%v", err)
+		return exit.Failed("", "%v", err)
 	}
 	list, err := p.purge(store)
 	if err != nil {
@@ -119,10 +119,10 @@ func (p *purging) checkConfirmed() error {
 	}
 	img, _, err := metadata.ReadImage(dir)
 	if err != nil {
-		return config.Failed("pass --metadata-dir, or skip the check with --force", "cannot read the broker's metadata to check for an unconfirmed restore: %v", err)
+		return exit.Failed("pass --metadata-dir, or skip the check with --force", "cannot read the broker's metadata to check for an unconfirmed restore: %v", err)
 	}
 	if !img.Confirmed() {
-		return config.Failed("check `skiff topic undelete --list` and run `skiff quorum confirm` first, or pass --force",
+		return exit.Failed("check `skiff topic undelete --list` and run `skiff quorum confirm` first, or pass --force",
 			"the restore (lineage %s) is not confirmed: stray replicas may be the only copy of topics that are newer than the snapshot", img.Lineage().ID)
 	}
 	return nil
@@ -137,7 +137,7 @@ func (p *purging) selects(age time.Duration, topic, topicID string) bool {
 func (p *purging) purge(store *stray.Store) ([]strayReplica, error) {
 	strays, err := store.List()
 	if err != nil {
-		return nil, config.Failed("", "%v", err)
+		return nil, exit.Failed("", "%v", err)
 	}
 	list := []strayReplica{}
 	for _, st := range strays {
@@ -151,7 +151,7 @@ func (p *purging) purge(store *stray.Store) ([]strayReplica, error) {
 		}
 		if p.yes {
 			if err := store.Remove(st.Name); err != nil {
-				return nil, config.Failed("check the disk and repeat the command", "%v", err)
+				return nil, exit.Failed("check the disk and repeat the command", "%v", err)
 			}
 			r.Removed = true
 		}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // purgeTails returns the tails that match the flags. With --yes it also deletes them. Records that were given up need
@@ -13,7 +13,7 @@ import (
 func (p *purging) purgeTails(store *stray.Store) ([]strayReplica, error) {
 	tails, err := store.Tails()
 	if err != nil {
-		return nil, config.Failed("", "%v", err)
+		return nil, exit.Failed("", "%v", err)
 	}
 	var list []strayReplica
 	for _, t := range tails {
@@ -27,7 +27,7 @@ func (p *purging) purgeTails(store *stray.Store) ([]strayReplica, error) {
 		}
 		if p.yes && p.givenUp == t.GivenUp {
 			if err := store.RemoveTail(t); err != nil {
-				return nil, config.Failed("check the disk and repeat the command", "%v", err)
+				return nil, exit.Failed("check the disk and repeat the command", "%v", err)
 			}
 			r.Removed = true
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -71,17 +71,17 @@ func purge(t *testing.T, args ...string) (code int, list []strayReplica, stderr 
 func TestPurgeDeletesOnlyWithYes(t *testing.T) {
 	dir := strayed(t, true)
 	for range 2 {
-		if code, list, stderr := purge(t, dir); code != config.ExitOK || len(list) != 2 || list[0].Removed || !strings.Contains(stderr, "--yes") {
+		if code, list, stderr := purge(t, dir); code != exit.CodeOK || len(list) != 2 || list[0].Removed || !strings.Contains(stderr, "--yes") {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 	}
-	if code, list, _ := purge(t, dir, "--older-than", "2h", "--yes"); code != config.ExitOK || len(list) != 1 || list[0].Topic != "payments" || !list[0].Removed {
+	if code, list, _ := purge(t, dir, "--older-than", "2h", "--yes"); code != exit.CodeOK || len(list) != 1 || list[0].Topic != "payments" || !list[0].Removed {
 		t.Fatalf("exit %d, %+v", code, list)
 	}
-	if code, list, _ := purge(t, dir, "--topic", "payments", "--yes"); code != config.ExitOK || len(list) != 0 {
+	if code, list, _ := purge(t, dir, "--topic", "payments", "--yes"); code != exit.CodeOK || len(list) != 0 {
 		t.Fatalf("exit %d, %+v", code, list)
 	}
-	if code, list, _ := purge(t, dir, "--topic", "orders", "--yes"); code != config.ExitOK || len(list) != 1 {
+	if code, list, _ := purge(t, dir, "--topic", "orders", "--yes"); code != exit.CodeOK || len(list) != 1 {
 		t.Fatalf("exit %d, %+v", code, list)
 	}
 	if entries, err := os.ReadDir(filepath.Join(dir, stray.Dir)); err != nil || len(entries) != 0 {
@@ -92,13 +92,13 @@ func TestPurgeDeletesOnlyWithYes(t *testing.T) {
 // Before a restore is confirmed, purge deletes only with --force (I22).
 func TestPurgeRemovesNothingOfAnUnconfirmedCluster(t *testing.T) {
 	dir := strayed(t, false)
-	if code, list, stderr := purge(t, dir, "--yes"); code != config.ExitFailed || len(list) != 0 || !strings.Contains(stderr, "not confirmed") || !strings.Contains(stderr, "skiff quorum confirm") {
+	if code, list, stderr := purge(t, dir, "--yes"); code != exit.CodeFailed || len(list) != 0 || !strings.Contains(stderr, "not confirmed") || !strings.Contains(stderr, "skiff quorum confirm") {
 		t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 	}
-	if code, list, _ := purge(t, dir); code != config.ExitOK || len(list) != 2 {
+	if code, list, _ := purge(t, dir); code != exit.CodeOK || len(list) != 2 {
 		t.Fatalf("exit %d, %+v", code, list)
 	}
-	if code, list, _ := purge(t, dir, "--yes", "--force"); code != config.ExitOK || len(list) != 2 || !list[1].Removed {
+	if code, list, _ := purge(t, dir, "--yes", "--force"); code != exit.CodeOK || len(list) != 2 || !list[1].Removed {
 		t.Fatalf("exit %d, %+v", code, list)
 	}
 }
@@ -109,11 +109,11 @@ func TestStrayCommandsSayWhatIsMissing(t *testing.T) {
 		{"broker", "purge"}, {"broker", "adopt"}, {"broker", "adopt", "--data-dir", "x", "--yes", "--dry-run"}, {"topic", "undelete"}, {"topic", "undelete", "a", "b"},
 		{"topic", "undelete", "--list", "a"}, {"topic", "undelete", "a", "--id", "b"}, {"topic", "undelete", "a", "--name", "b"},
 	} {
-		if code, stdout, stderr := skiff(t, args...); code != config.ExitUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
+		if code, stdout, stderr := skiff(t, args...); code != exit.CodeUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
-	if code, _, stderr := skiff(t, "broker", "purge", "--data-dir", t.TempDir()); code != config.ExitFailed || !strings.Contains(stderr, "not a broker's data directory") {
+	if code, _, stderr := skiff(t, "broker", "purge", "--data-dir", t.TempDir()); code != exit.CodeFailed || !strings.Contains(stderr, "not a broker's data directory") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }

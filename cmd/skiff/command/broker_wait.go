@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/brokerd"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 const (
@@ -80,8 +80,8 @@ func (f *finder) awaitBroker(ctx context.Context, id int32) (*fsm.Image, error) 
 		select {
 		case <-time.After(brokerWaitInterval):
 		case <-ctx.Done():
-			return nil, &config.ExitError{
-				Code: config.ExitUnhealthy, Cause: fmt.Sprintf("broker %d is not in sync after %s: %s", id, f.timeout, obstacle),
+			return nil, &exit.Error{
+				Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("broker %d is not in sync after %s: %s", id, f.timeout, obstacle),
 				Fix: "do not restart another broker; run `skiff doctor` to find the cause",
 			}
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -42,17 +43,17 @@ type configTarget struct {
 func parseTarget(args []string) (configTarget, error) {
 	const usage = "specify topic NAME, broker ID or cluster"
 	if len(args) == 0 {
-		return configTarget{}, config.Usage(usage, "missing resource")
+		return configTarget{}, exit.Usage(usage, "missing resource")
 	}
 	if slices.Contains(args, "") {
-		return configTarget{}, config.Usage("is a shell variable unset?", "an argument is empty")
+		return configTarget{}, exit.Usage("is a shell variable unset?", "an argument is empty")
 	}
 	broker := metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER
 	switch {
 	case args[0] == "cluster":
 		return configTarget{kind: broker, rest: args[1:]}, nil
 	case len(args) < 2:
-		return configTarget{}, config.Usage(usage, "missing name or id after %s", args[0])
+		return configTarget{}, exit.Usage(usage, "missing name or id after %s", args[0])
 	case args[0] == "topic":
 		return configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, name: args[1], rest: args[2:]}, nil
 	case args[0] == "broker":
@@ -61,7 +62,7 @@ func parseTarget(args []string) (configTarget, error) {
 		}
 		return configTarget{kind: broker, name: args[1], rest: args[2:]}, nil
 	}
-	return configTarget{}, config.Usage(usage, "unknown resource type %q", args[0])
+	return configTarget{}, exit.Usage(usage, "unknown resource type %q", args[0])
 }
 
 func (t configTarget) String() string {
@@ -90,7 +91,7 @@ func (t configTarget) unknownKey(key string) error {
 	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
 		refused = topicconfig.Validate(key, "")
 	}
-	return config.Usage(t.keysFix(), "%s: %v", t, refused)
+	return exit.Usage(t.keysFix(), "%s: %v", t, refused)
 }
 
 // keysFix suggests the command that lists the valid keys.

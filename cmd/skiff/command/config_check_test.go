@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestConfigCheckLoadsEveryCertificate(t *testing.T) {
@@ -16,7 +16,7 @@ func TestConfigCheckLoadsEveryCertificate(t *testing.T) {
 		"quorumd --set listeners=CONTROLLER://127.0.0.1:9093 --set admin.tls=true",
 	} {
 		args := append(strings.Fields("config check "+flags), "--node-id", "1", "--data", "/d", "--set", "ssl.keystore.location="+missing)
-		if code, _, stderr := skiff(t, args...); code != config.ExitUsage || !strings.Contains(stderr, missing) {
+		if code, _, stderr := skiff(t, args...); code != exit.CodeUsage || !strings.Contains(stderr, missing) {
 			t.Errorf("%s: got exit code %d and %q, want an error that names the file", flags, code, stderr)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -46,7 +46,7 @@ func configGet() *cobra.Command {
 				return err
 			}
 			if described.Err != nil {
-				return config.Failed(fixFor(described.Err), "%s: %s", target, kafkaError(described.Err, described.ErrMessage))
+				return exit.Failed(fixFor(described.Err), "%s: %s", target, kafkaError(described.Err, described.ErrMessage))
 			}
 			var values []configValue
 			for _, c := range described.Configs {
@@ -147,7 +147,7 @@ func describeBrokerConfigs(ctx context.Context, admin *kadm.Client, name string)
 		return nil, err
 	}
 	if !slices.Contains(served.Brokers.NodeIDs(), id) {
-		return nil, config.Failed("check `skiff broker list`; `skiff config get cluster` shows the cluster-wide values",
+		return nil, exit.Failed("check `skiff broker list`; `skiff config get cluster` shows the cluster-wide values",
 			"broker %d is not up, so its configuration cannot be read", id)
 	}
 	return admin.DescribeBrokerConfigs(ctx, id)

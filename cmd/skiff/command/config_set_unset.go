@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -48,7 +48,7 @@ func configChange(verb, what string) *cobra.Command {
 		Args: func(cmd *cobra.Command, args []string) error {
 			target, err := parseTarget(args)
 			if err == nil && len(target.rest) == 0 {
-				err = config.Usage(cmd.CommandPath()+" --help", "no keys to %s", verb)
+				err = exit.Usage(cmd.CommandPath()+" --help", "no keys to %s", verb)
 			}
 			if err == nil {
 				_, err = configChanges(verb, target.rest)
@@ -89,7 +89,7 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 		}
 		key, value, found := strings.Cut(word, "=")
 		if !found || key == "" {
-			return nil, config.Usage("write key=value", "%q is not key=value", word)
+			return nil, exit.Usage("write key=value", "%q is not key=value", word)
 		}
 		changes = append(changes, &controllerv1.ConfigChange{Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value)})
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -48,7 +49,7 @@ type finder struct {
 }
 
 // errNoCluster is returned when no flag, variable or default directory identifies a cluster.
-var errNoCluster = config.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA) or --config", "no cluster was specified, and %s contains no local cluster", dataDefault())
+var errNoCluster = exit.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA) or --config", "no cluster was specified, and %s contains no local cluster", dataDefault())
 
 // addFinder adds the shared flags to a command and its subcommands.
 func addFinder(cmd *cobra.Command) *finder {
@@ -100,7 +101,7 @@ func (f *finder) find() (addresses, error) {
 		return addresses{}, errNoCluster
 	}
 	if errors.Is(err, os.ErrNotExist) {
-		return addresses{}, config.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", f.data)
+		return addresses{}, exit.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", f.data)
 	}
 	return addresses{}, err
 }
@@ -110,7 +111,7 @@ func (f *finder) checkRunning() error {
 	if found, err := f.find(); err != nil || !found.local || !localcluster.IsStopped(f.data) {
 		return nil // the caller reports the error of find
 	}
-	return config.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data or SKIFF_DATA", f.data),
+	return exit.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data or SKIFF_DATA", f.data),
 		"the cluster in %s is not running", f.data)
 }
 
@@ -135,7 +136,7 @@ func (f *finder) fromConfig() (addresses, error) {
 		if servers := values.BootstrapServers(); len(servers) > 0 {
 			return addresses{controllers: servers}, nil
 		}
-		return addresses{}, config.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers", f.config)
+		return addresses{}, exit.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers", f.config)
 	}
 	return addresses{}, first
 }
@@ -172,7 +173,7 @@ func (f *finder) anyQuorum() (*client.Client, []string, error) {
 		return nil, nil, err
 	}
 	if len(found.controllers) == 0 {
-		return nil, nil, config.Usage("pass --controllers too; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS", "this command needs the quorum's addresses, but only brokers were specified")
+		return nil, nil, exit.Usage("pass --controllers too; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS", "this command needs the quorum's addresses, but only brokers were specified")
 	}
 	c, err := f.dialQuorum(found.controllers)
 	return c, found.controllers, err
@@ -213,10 +214,10 @@ func (f *finder) brokers(ctx context.Context, credentials *config.Client) ([]str
 		live = live || !b.Fenced
 	}
 	if len(servers) == 0 && live {
-		return nil, config.Usage("pass --command-config with the security.protocol of a listener", "no live broker has a %s listener", cmp.Or(credentials.Protocol, "PLAINTEXT"))
+		return nil, exit.Usage("pass --command-config with the security.protocol of a listener", "no live broker has a %s listener", cmp.Or(credentials.Protocol, "PLAINTEXT"))
 	}
 	if len(servers) == 0 {
-		return nil, config.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(controllers, ", "))
+		return nil, exit.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(controllers, ", "))
 	}
 	return slices.Clip(servers), nil
 }
@@ -277,16 +278,16 @@ func (f *finder) withKafkaClient(ctx context.Context, do func(*kgo.Client) error
 	}
 	defer cl.Close()
 	err = do(cl)
-	var exit *config.ExitError
-	if err == nil || errors.As(err, &exit) {
+	var stop *exit.Error
+	if err == nil || errors.As(err, &stop) {
 		return err
 	}
 	var refused *kerr.Error
 	if errors.As(err, &refused) {
-		return config.Failed(fixFor(refused), "%s", kafkaError(refused, ""))
+		return exit.Failed(fixFor(refused), "%s", kafkaError(refused, ""))
 	}
-	return &config.ExitError{
-		Code: config.ExitFailed, Cause: fmt.Sprintf("brokers at %s: %v", strings.Join(servers, ", "), err),
+	return &exit.Error{
+		Code: exit.CodeFailed, Cause: fmt.Sprintf("brokers at %s: %v", strings.Join(servers, ", "), err),
 		Fix: "check the brokers with `skiff broker list`; a listener with TLS or SASL needs a matching --command-config", Err: err,
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -112,7 +113,7 @@ func (f *finder) dialServers(credentials *config.Client, servers []string, overr
 	}
 	cl, err := kgo.NewClient(append(options, overrides...)...)
 	if err != nil {
-		return nil, config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
+		return nil, exit.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
 	}
 	return cl, nil
 }

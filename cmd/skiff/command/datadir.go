@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
@@ -27,7 +27,7 @@ type diskMetadata struct {
 // may be running.
 func readDirectory(dir string) (*diskMetadata, error) {
 	if !isDirectory(dir) {
-		return nil, config.Usage("pass the data directory of a quorum node or a broker", "%s is not a directory", dir)
+		return nil, exit.Usage("pass the data directory of a quorum node or a broker", "%s is not a directory", dir)
 	}
 	if isDirectory(filepath.Join(dir, "raft")) {
 		return readQuorumDirectory(dir)
@@ -39,23 +39,23 @@ func readDirectory(dir string) (*diskMetadata, error) {
 		}
 		img, trouble, err := metadata.ReadImage(filepath.Join(dir, sub))
 		if err != nil {
-			return nil, config.Failed("try the data directory of another node", "%s: %v", dir, err)
+			return nil, exit.Failed("try the data directory of another node", "%s: %v", dir, err)
 		}
 		return &diskMetadata{source: "metadata log of the broker in " + dir, image: img, committed: img, trouble: trouble}, nil
 	}
-	return nil, config.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft store nor a metadata log", dir)
+	return nil, exit.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft store nor a metadata log", dir)
 }
 
 func readQuorumDirectory(dir string) (*diskMetadata, error) {
 	d, err := raftstore.ReadDisk(dir)
 	switch {
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
-		return nil, &config.ExitError{
-			Code: config.ExitFailed, Cause: fmt.Sprintf("a running node is using %s: %v", dir, err), Err: err,
+		return nil, &exit.Error{
+			Code: exit.CodeFailed, Cause: fmt.Sprintf("a running node is using %s: %v", dir, err), Err: err,
 			Fix: "save from the live node (skiff snapshot save FILE --from HOST:PORT), or stop it first",
 		}
 	case err != nil:
-		return nil, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: "try the data directory of another node", Err: err}
+		return nil, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: "try the data directory of another node", Err: err}
 	}
 	return &diskMetadata{
 		source: fmt.Sprintf("disk of the quorum node in %s, snapshot at index %d, log up to index %d of term %d", dir, d.SnapshotIndex, d.LastIndex, d.LastTerm),

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -109,7 +109,7 @@ Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 		if err := output.Print(cmd.OutOrStdout(), f.format, report, report.table()); err != nil || report.Healthy {
 			return err
 		}
-		return &config.ExitError{Code: config.ExitUnhealthy, Cause: "the cluster is not healthy"}
+		return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the cluster is not healthy"}
 	}
 	return cmd
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -32,10 +32,10 @@ func TestARejoiningNodeIsNotALostDisk(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		n := c.Others(c.Active())[0]
 		c.Crash(n)
-		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+n.Dir, config.ExitOK, "start the node")
+		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+n.Dir, exit.CodeOK, "start the node")
 		c.Start(n)
 		checkDoctorNow(t, c, problemNotReady, "joins by itself")
-		if out := expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "waiting to join"); strings.Contains(out, "replace") {
+		if out := expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "waiting to join"); strings.Contains(out, "replace") {
 			t.Error(out)
 		}
 	})
@@ -49,12 +49,12 @@ func TestInitRefusesTheEmptyNodeOfARunningQuorum(t *testing.T) {
 		c.Wipe(n)
 		f := finderOf(c)
 		f.controllers = []string{n.Addr}
-		expectExit(t, f.quorumInit(), votersFlag(n), config.ExitRefused, "has lost its disk")
-		expectExit(t, f.quorumApply(), votersFlag(n), config.ExitRefused, "has lost its disk")
-		if out := expectExit(t, f.quorumStatus(), "", config.ExitUnhealthy, "existing quorum"); strings.Contains(out, "quorum init") {
+		expectExit(t, f.quorumInit(), votersFlag(n), exit.CodeRefused, "has lost its disk")
+		expectExit(t, f.quorumApply(), votersFlag(n), exit.CodeRefused, "has lost its disk")
+		if out := expectExit(t, f.quorumStatus(), "", exit.CodeUnhealthy, "existing quorum"); strings.Contains(out, "quorum init") {
 			t.Error(out)
 		}
-		expectExit(t, f.quorumInit(), votersFlag(n)+" --new-cluster", config.ExitOK, "true")
+		expectExit(t, f.quorumInit(), votersFlag(n)+" --new-cluster", exit.CodeOK, "true")
 	})
 }
 
@@ -64,8 +64,8 @@ func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
 		f := finderOf(c)
 		c.Crash(c.AddLearner(104))
 		checkDoctorNow(t, c, problemNotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
-		expectExit(t, f.quorumRemove(), "104", config.ExitOK, "was removed")
-		expectExit(t, f.quorumAdd(), "105@"+c.Add(105).Addr, config.ExitOK, "Ctrl-C ends only the wait")
+		expectExit(t, f.quorumRemove(), "104", exit.CodeOK, "was removed")
+		expectExit(t, f.quorumAdd(), "105@"+c.Add(105).Addr, exit.CodeOK, "Ctrl-C ends only the wait")
 	})
 }
 
@@ -126,7 +126,7 @@ func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
 		c.Crash(c.Broker(2))
 		c.Restore(img)
 		checkDoctor(t, c, problemNodeDown, "if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
-		expectExit(t, finderOf(c.Quorum).quorumAwaiting(), "", config.ExitOK, "run `skiff elect --awaiting`\n")
+		expectExit(t, finderOf(c.Quorum).quorumAwaiting(), "", exit.CodeOK, "run `skiff elect --awaiting`\n")
 	})
 }
 
@@ -136,7 +136,7 @@ func TestAChangeThatIsNotNeededWarnsOfAFailedVoter(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		time.Sleep(5 * time.Second)
 		n, backup := c.Others(c.Active())[0], filepath.Join(t.TempDir(), "backup")
-		if out := expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), config.ExitOK, "nothing changed"); strings.Contains(out, "warning") {
+		if out := expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), exit.CodeOK, "nothing changed"); strings.Contains(out, "warning") {
 			t.Error(out)
 		}
 		c.Crash(n)
@@ -150,7 +150,7 @@ func TestAChangeThatIsNotNeededWarnsOfAFailedVoter(t *testing.T) {
 		c.Start(n)
 		time.Sleep(5 * time.Second)
 		warning := fmt.Sprintf("warning: node %d is not healthy", n.ID)
-		expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), config.ExitOK, warning)
-		expectExit(t, finderOf(c).quorumApply(), votersFlag(c.Nodes...), config.ExitOK, warning)
+		expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), exit.CodeOK, warning)
+		expectExit(t, finderOf(c).quorumApply(), votersFlag(c.Nodes...), exit.CodeOK, warning)
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -59,14 +59,14 @@ func TestARefusedCancelPrintsTheWayBack(t *testing.T) {
 		apply := func(plan string) {
 			cmd := f.reassignApply()
 			cmd.SetIn(strings.NewReader(plan))
-			expectExit(t, cmd, "-", config.ExitOK, "true")
+			expectExit(t, cmd, "-", exit.CodeOK, "true")
 		}
 		c.Crash(c.Broker(2))
 		c.Crash(c.Broker(4))
 		apply(`[{"topic":"orders","partition":0,"to":[3,4]}]`)
 		c.AwaitISR("orders", 0, 1, 3)
 		const back = `[{"topic":"orders","partition":0,"to":[1,2]}]`
-		expectExit(t, f.reassignCancel(), "orders-0", config.ExitFailed, "echo '"+back+"' | skiff reassign apply -")
+		expectExit(t, f.reassignCancel(), "orders-0", exit.CodeFailed, "echo '"+back+"' | skiff reassign apply -")
 		apply(back)
 		c.Start(c.Broker(2))
 		c.AwaitISR("orders", 0, 1, 2)

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
@@ -22,13 +22,13 @@ func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
 		c.Start(short)
 		c.AwaitISR("orders", 0, short.ID)
 		checkDoctor(t, c, problemNodeDown, "broker 1", "the election of orders-0", "gave up any records from offset 1 on", "1 partitions got their current leader in an unclean")
-		if code, list, stderr := purge(t, short.Dir, "--given-up", "--yes"); code != config.ExitOK || len(list) != 1 {
+		if code, list, stderr := purge(t, short.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 		c.Start(long)
 		c.AwaitISR("orders", 0, 1, 2)
 		checkDoctor(t, c, problemGivenUp, "skiff log dump "+long.Dir, "the election of orders-0", "gave up offsets 1 to 1", "broker 1 has kept them")
-		if code, list, stderr := purge(t, long.Dir, "--given-up", "--yes"); code != config.ExitOK || len(list) != 1 {
+		if code, list, stderr := purge(t, long.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 		checkDoctor(t, c, "", "")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // checkDoctor gives a cluster time to notice a fault. It checks the first problem, and further texts in the report.
@@ -41,7 +41,7 @@ func TestDoctorChecksBrokersWithoutAController(t *testing.T) {
 			q.Wipe(n)
 		}
 		checkDoctor(t, c, problemNoMajority, "have lost their disks", "waiting for a controller: 1]")
-		expectExit(t, finderOf(q).quorumApply(), votersFlag(q.Nodes...)+" --dry-run", config.ExitRefused, "brokers of the existing cluster")
+		expectExit(t, finderOf(q).quorumApply(), votersFlag(q.Nodes...)+" --dry-run", exit.CodeRefused, "brokers of the existing cluster")
 	})
 }
 

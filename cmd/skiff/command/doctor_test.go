@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -142,7 +142,7 @@ func TestDoctorFindsAChangedAddress(t *testing.T) {
 			c.Start(n)
 		}
 		checkCause(t, examineNodes(t, c), problemAddress, "`skiff quorum set-address 101@c1:9094`")
-		expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "`skiff quorum set-address 101@c1:9094`")
+		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "`skiff quorum set-address 101@c1:9094`")
 	})
 }
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -40,7 +40,7 @@ are lost. Until recovery.election.wait.ms has passed, it also requires --now.`,
 		case unclean && !awaiting && !preferred && !now:
 			return f.elect(cmd, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, names, dryRun)
 		}
-		return config.Usage("pass exactly one of --preferred, --unclean and --awaiting; --now requires --awaiting", "missing or conflicting election type")
+		return exit.Usage("pass exactly one of --preferred, --unclean and --awaiting; --now requires --awaiting", "missing or conflicting election type")
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&preferred, "preferred", false, "elect the first replica of each partition, if it is in sync")
@@ -96,7 +96,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 		return quorumError("elect", err)
 	}
 	if refused := resp.GetError(); refused != nil {
-		return config.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
+		return exit.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
 	}
 	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
 	table := awaitingStatus{}.table()
@@ -117,7 +117,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 		return err
 	}
 	if len(value.Refused) > 0 {
-		return config.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), refused.text())
+		return exit.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), refused.text())
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -87,15 +87,15 @@ func fixForCode(code controllerv1.ErrorCode) string {
 
 // quorumError converts an error of the quorum client to an exit error, with a next step if one is known.
 func quorumError(what string, err error) error {
-	var exit *config.ExitError
-	if errors.As(err, &exit) {
+	var stop *exit.Error
+	if errors.As(err, &stop) {
 		return err
 	}
 	var refused *client.Error
 	if errors.As(err, &refused) {
-		return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %s", what, refused.Message), Fix: fixForCode(refused.Code), Err: err}
+		return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %s", what, refused.Message), Fix: fixForCode(refused.Code), Err: err}
 	}
-	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %v", what, err), Err: err}
+	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v", what, err), Err: err}
 }
 
 // firstError returns the first non-nil error.
@@ -108,11 +108,11 @@ func firstError(errs ...error) error {
 
 // withFix adds a next step to an exit error that has none.
 func withFix(err error, fix string) error {
-	var exit *config.ExitError
-	if !errors.As(err, &exit) || exit.Fix != "" {
+	var stop *exit.Error
+	if !errors.As(err, &stop) || stop.Fix != "" {
 		return err
 	}
-	with := *exit
+	with := *stop
 	with.Fix = fix
 	return &with
 }
@@ -141,12 +141,12 @@ func credentialsFix(failure string) string {
 // withCredentialsFix replaces the next step of a command that the quorum has rejected. The command's own advice assumes
 // that the nodes are down.
 func withCredentialsFix(err error) error {
-	var exit *config.ExitError
-	if !errors.As(err, &exit) || exit.Code != config.ExitFailed || credentialsFix(exit.Cause) == "" {
+	var stop *exit.Error
+	if !errors.As(err, &stop) || stop.Code != exit.CodeFailed || credentialsFix(stop.Cause) == "" {
 		return err
 	}
-	with := *exit
-	with.Fix = credentialsFix(exit.Cause)
+	with := *stop
+	with.Fix = credentialsFix(stop.Cause)
 	return &with
 }
 
@@ -216,5 +216,5 @@ func (f *failures) report(w io.Writer, format output.Format, value any, table ou
 	if f.failed.isEmpty() {
 		return nil
 	}
-	return config.Failed(f.fix, "%s", f.failed.text())
+	return exit.Failed(f.fix, "%s", f.failed.text())
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/explain"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -34,7 +34,7 @@ Exits with 10 if the topic, partition or broker is unhealthy.`,
 		Example: "  skiff explain orders-3\n  skiff explain broker 2\n  skiff explain orders --partitions 6 --replication-factor 3\n  skiff explain orders-3 --as-of 15m",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return config.Usage("specify TOPIC, TOPIC-PARTITION or broker ID", "missing argument")
+				return exit.Usage("specify TOPIC, TOPIC-PARTITION or broker ID", "missing argument")
 			}
 			_, err := historyRequest(args, "", "") // explain accepts the same arguments as history
 			return err
@@ -89,7 +89,7 @@ func (f *finder) explain(ctx context.Context, args []string, wanted newTopicSize
 	}
 	t, ok := img.TopicByName(topic)
 	if !ok && topic == "broker" && partition != nil {
-		return nil, config.Usage(fmt.Sprintf("skiff explain broker %d", *partition), "there is no topic named \"broker\"")
+		return nil, exit.Usage(fmt.Sprintf("skiff explain broker %d", *partition), "there is no topic named \"broker\"")
 	}
 	if !ok {
 		e, err := f.explainMissing(ctx, img, topic, wanted)
@@ -121,7 +121,7 @@ func (f *finder) explainTopic(ctx context.Context, img *fsm.Image, t *fsm.Topic,
 		}
 	}
 	if len(list) == 0 {
-		return nil, config.Failed("skiff topic describe "+t.Name(), "topic %s has %d partitions; partition %d does not exist", t.Name(), t.NumPartitions(), *partition)
+		return nil, exit.Failed("skiff topic describe "+t.Name(), "topic %s has %d partitions; partition %d does not exist", t.Name(), t.NumPartitions(), *partition)
 	}
 	return list, nil
 }
@@ -206,7 +206,7 @@ func printExplanations(cmd *cobra.Command, format output.Format, list []explain.
 		return err
 	}
 	if unhealthy != "" {
-		return &config.ExitError{Code: config.ExitUnhealthy, Cause: unhealthy + " is unhealthy"}
+		return &exit.Error{Code: exit.CodeUnhealthy, Cause: unhealthy + " is unhealthy"}
 	}
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // resetTarget is the position to reset a group to. Exactly one field is set.
@@ -34,9 +34,9 @@ func (r resetTarget) check() error {
 	const ways = "--to-earliest, --to-latest, --to-offset N and --to-time TIME"
 	switch {
 	case given == 0:
-		return config.Usage("pass one of "+ways, "missing reset target")
+		return exit.Usage("pass one of "+ways, "missing reset target")
 	case given > 1:
-		return config.Usage("choose one of "+ways, "want one reset target, got %d", given)
+		return exit.Usage("choose one of "+ways, "want one reset target, got %d", given)
 	}
 	if r.time != "" {
 		_, err := pastTime(r.time, time.Now())
@@ -53,7 +53,7 @@ func pastTime(text string, now time.Time) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return t, nil
 	}
-	return time.Time{}, config.Usage("use a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "invalid time %q", text)
+	return time.Time{}, exit.Usage("use a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "invalid time %q", text)
 }
 
 // movedOffset is one partition in the output of reset. Before is nil if the group had no committed offset.
@@ -85,7 +85,7 @@ exist, unless you pass --create.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("to-offset") && to.offset < 0 {
-			return config.Usage("pass an offset of 0 or more, or use --to-earliest", "--to-offset %d: the offset must not be negative", to.offset)
+			return exit.Usage("pass an offset of 0 or more, or use --to-earliest", "--to-offset %d: the offset must not be negative", to.offset)
 		}
 		if err := to.check(); err != nil {
 			return err
@@ -268,7 +268,7 @@ func (r reset) listError(listed kadm.ListedOffsets) error {
 			if p >= 0 {
 				name = partitionText(topic, p)
 			}
-			return config.Failed(fixFor(o.Err), "%s: %s", name, kafkaError(o.Err, ""))
+			return exit.Failed(fixFor(o.Err), "%s: %s", name, kafkaError(o.Err, ""))
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // healthTimeout is longer than an election, and shorter than the timeout of the image's health check.
@@ -50,7 +51,7 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 			}
 			f.controllers = controllers
 			if err := f.checkLocalHealth(cmd.Context(), admins, inSync); err != nil {
-				return &config.ExitError{Code: config.ExitUnhealthy, Cause: err.Error(), Fix: "read the node's log, and run `skiff quorum status`", Err: err}
+				return &exit.Error{Code: exit.CodeUnhealthy, Cause: err.Error(), Fix: "read the node's log, and run `skiff quorum status`", Err: err}
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "healthy")
 			return nil

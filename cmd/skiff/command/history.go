@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -111,7 +111,7 @@ func historyRequest(args []string, since, until moment) (*quorumv1.HistoryReques
 	}
 	switch {
 	case len(args) > 2:
-		return nil, config.Usage("specify one topic, partition or broker", "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+		return nil, exit.Usage("specify one topic, partition or broker", "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
 	case len(args) == 2 && args[0] == "broker":
 		id, err := parseBroker(args[1])
 		if err != nil {
@@ -119,7 +119,7 @@ func historyRequest(args []string, since, until moment) (*quorumv1.HistoryReques
 		}
 		req.BrokerId = &id
 	case len(args) == 2:
-		return nil, config.Usage("for a topic, pass only its name: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+		return nil, exit.Usage("for a topic, pass only its name: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
 	case len(args) == 1:
 		topic, partition, err := parseSubject(args[0])
 		if err != nil {
@@ -159,7 +159,7 @@ func setRange(req *quorumv1.HistoryRequest, since, until moment, now time.Time) 
 		return nil
 	}
 	if from.GetMetadataOffset() > last.GetMetadataOffset() || from.GetTimeMs() > last.GetTimeMs() {
-		return config.Usage("swap the two values", "--since %s is after --until %s", since, until)
+		return exit.Usage("swap the two values", "--since %s is after --until %s", since, until)
 	}
 	return nil
 }
@@ -297,7 +297,7 @@ func (f *finder) history(ctx context.Context, req *quorumv1.HistoryRequest) (his
 func explainEmpty(req *quorumv1.HistoryRequest, t historyResult) (string, error) {
 	end := t.end
 	if from := req.GetFrom(); isOffset(from) && from.GetMetadataOffset() >= end.GetNextMetadataOffset() && len(t.events) == 0 {
-		return "", config.Failed(fmt.Sprintf("pass --since %d or less", end.GetNextMetadataOffset()-1),
+		return "", exit.Failed(fmt.Sprintf("pass --since %d or less", end.GetNextMetadataOffset()-1),
 			"metadata offset %d does not exist yet: the newest is %d (%s)", from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, timeText(end.GetNextTimeMs()))
 	}
 	searched := fmt.Sprintf("between metadata offsets %d and %d (%s to %s)", end.GetFromMetadataOffset(), end.GetNextMetadataOffset()-1,
@@ -307,7 +307,7 @@ func explainEmpty(req *quorumv1.HistoryRequest, t historyResult) (string, error)
 	}
 	switch {
 	case !end.GetKnown() && len(t.events) == 0:
-		return "", config.Failed("check the name with `skiff topic list` or `skiff broker list`; `skiff history` without arguments shows all changes",
+		return "", exit.Failed("check the name with `skiff topic list` or `skiff broker list`; `skiff history` without arguments shows all changes",
 			"%s not found %s", subjectOf(req), searched)
 	case len(t.events) == 0 && req.GetPrincipal() != "":
 		return fmt.Sprintf("no changes to %s by %s %s", subjectOf(req), req.GetPrincipal(), searched), nil
@@ -362,7 +362,7 @@ func (f *finder) tryNodes(ctx context.Context, what string, send func(c *client.
 		for _, n := range status.Nodes {
 			reasons = append(reasons, n.Address+": "+n.Trouble)
 		}
-		return config.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(reasons, "; "))
+		return exit.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(reasons, "; "))
 	}
 	return quorumError(what, faults)
 }

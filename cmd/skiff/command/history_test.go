@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -21,7 +21,7 @@ func TestInvalidMomentIsAUsageError(t *testing.T) {
 		{"history", "x/y"}, {"history", ""}, {"history", "broker", "one"},
 	} {
 		code, stdout, stderr := skiff(t, append(args, "--controllers", "127.0.0.1:1")...)
-		if code != config.ExitUsage || stdout != "" || !strings.Contains(stderr, "\nfix: ") {
+		if code != exit.CodeUsage || stdout != "" || !strings.Contains(stderr, "\nfix: ") {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
@@ -56,8 +56,8 @@ func TestEmptyHistoryIsExplained(t *testing.T) {
 			t.Errorf("%v: %q, %v; want %q", c.req, note, err, c.note)
 		}
 		if err != nil {
-			if exit := (*config.ExitError)(nil); !errors.As(err, &exit) || exit.Code != config.ExitFailed || exit.Cause != c.fail || exit.Fix == "" {
-				t.Errorf("%v: %+v, want %q", c.req, exit, c.fail)
+			if stop := (*exit.Error)(nil); !errors.As(err, &stop) || stop.Code != exit.CodeFailed || stop.Cause != c.fail || stop.Fix == "" {
+				t.Errorf("%v: %+v, want %q", c.req, stop, c.fail)
 			}
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/raftstore"
@@ -60,10 +61,10 @@ records. JSON shows keys, values and header values in base64, so that no byte is
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d.w, d.json = cmd.OutOrStdout(), format == output.JSON
 			if format == output.YAML {
-				return config.Usage("use table or json", "log dump does not print YAML")
+				return exit.Usage("use table or json", "log dump does not print YAML")
 			}
 			if d.to > 0 && d.to < d.from {
-				return config.Usage("swap the two values", "--from %d is after --to %d", d.from, d.to)
+				return exit.Usage("swap the two values", "--from %d is after --to %d", d.from, d.to)
 			}
 			if topic != "" {
 				d.topic = newTopicFilter(topic)
@@ -106,7 +107,7 @@ func (d *dump) path(path string, notes io.Writer) error {
 	isReplica, isTail := err == nil, strings.HasSuffix(path, ".tail")
 	switch {
 	case d.topic != nil && (isReplica || isTail):
-		return config.Usage("remove --topic", "--topic applies only to a metadata log, but %s holds the records of one partition", path)
+		return exit.Usage("remove --topic", "--topic applies only to a metadata log, but %s holds the records of one partition", path)
 	case isTail:
 		return d.tail(path, notes)
 	case isReplica:
@@ -119,7 +120,7 @@ func (d *dump) path(path string, notes io.Writer) error {
 // directory prints the log in the data directory of a quorum node or a broker.
 func (d *dump) directory(dir string) error {
 	if !isDirectory(dir) {
-		return config.Usage("pass a node name (c1, b1) or a data directory", "%s is not a directory", dir)
+		return exit.Usage("pass a node name (c1, b1) or a data directory", "%s is not a directory", dir)
 	}
 	err := raftstore.ReadLog(dir, 0, d.raftEntry)
 	if !errors.Is(err, raftstore.ErrNoRaftLog) {
@@ -131,14 +132,14 @@ func (d *dump) directory(dir string) error {
 			return d.readError(metadata.ReadLog(filepath.Join(dir, sub), d.brokerEntry))
 		}
 	}
-	return config.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft log nor a metadata log", dir)
+	return exit.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft log nor a metadata log", dir)
 }
 
 func (d *dump) readError(err error) error {
 	if err == nil || errors.Is(err, errEnough) {
 		return err
 	}
-	return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "the readable part of the log is printed above", Err: err}
+	return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: "the readable part of the log is printed above", Err: err}
 }
 
 // dumped is one entry in the output.
@@ -221,7 +222,7 @@ func (d *dump) printEntry(o dumped) error {
 
 func (d *dump) failed(err error) error {
 	if err != nil {
-		return config.Failed("", "print: %v", err)
+		return exit.Failed("", "print: %v", err)
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // batchOfEachCodec returns five batches of two records, from offset 0 on.
@@ -68,11 +68,11 @@ func TestLogDumpPrintsEveryByteOfTheRecords(t *testing.T) {
 			}
 			got = append(got, r)
 		}
-		if code != config.ExitOK || !reflect.DeepEqual(got, want[1:]) {
+		if code != exit.CodeOK || !reflect.DeepEqual(got, want[1:]) {
 			t.Errorf("%s: exit %d, %s%s", path, code, stderr, stdout)
 		}
 		const text = `2 1970-01-01T00:00:01Z key="k\x1b" value="\xff\x00" header "h"="v" header "n"=null` + "\n" + `3 1970-01-01T00:00:02Z key="" value=null` + "\n"
-		if code, stdout, stderr := skiff(t, "log", "dump", path, "--from", "2", "--to", "3"); code != config.ExitOK || stdout != text {
+		if code, stdout, stderr := skiff(t, "log", "dump", path, "--from", "2", "--to", "3"); code != exit.CodeOK || stdout != text {
 			t.Errorf("%s: exit %d, %s%s", path, code, stderr, stdout)
 		}
 	}
@@ -82,7 +82,7 @@ func TestLogDumpReportsADamagedTail(t *testing.T) {
 	batches, _ := batchOfEachCodec(t)
 	batches[len(batches)-1]++
 	code, stdout, stderr := skiff(t, "log", "dump", saveTail(t, t.TempDir(), true, batches))
-	if code != config.ExitFailed || strings.Count(stdout, "\n") != 7 || !strings.Contains(stderr, "batch at offset 8") {
+	if code != exit.CodeFailed || strings.Count(stdout, "\n") != 7 || !strings.Contains(stderr, "batch at offset 8") {
 		t.Errorf("exit %d, %s%s", code, stderr, stdout)
 	}
 }
@@ -91,10 +91,10 @@ func TestPurgeDeletesRecordsThatWereGivenUpOnlyOnRequest(t *testing.T) {
 	dir := strayed(t, true)
 	givenUp, uncommitted := saveTail(t, filepath.Join(dir, stray.Dir), true, nil), saveTail(t, filepath.Join(dir, stray.Dir), false, nil)
 	exists := func(path string) bool { _, err := os.Stat(path); return err == nil }
-	if code, list, stderr := purge(t, dir, "--yes", "--topic", "orders"); code != config.ExitOK || !exists(givenUp) || exists(uncommitted) || !strings.Contains(stderr, "--given-up") {
+	if code, list, stderr := purge(t, dir, "--yes", "--topic", "orders"); code != exit.CodeOK || !exists(givenUp) || exists(uncommitted) || !strings.Contains(stderr, "--given-up") {
 		t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 	}
-	if code, list, stderr := purge(t, dir, "--yes", "--given-up"); code != config.ExitOK || len(list) != 1 || exists(givenUp) {
+	if code, list, stderr := purge(t, dir, "--yes", "--given-up"); code != exit.CodeOK || len(list) != 1 || exists(givenUp) {
 		t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -88,7 +88,7 @@ func (f *finder) readImage(ctx context.Context, c *client.Client, controllers []
 	case img == nil && unknown != nil:
 		return nil, quorumError("read the metadata", unknown)
 	case img == nil:
-		return nil, config.Failed("check the nodes with `skiff quorum status`", "cannot read the metadata from the quorum at %s: %v", strings.Join(controllers, ", "), err)
+		return nil, exit.Failed("check the nodes with `skiff quorum status`", "cannot read the metadata from the quorum at %s: %v", strings.Join(controllers, ", "), err)
 	case unknown != nil:
 		fmt.Fprintf(f.stderr, "warning: no controller is active; the metadata (offset %d) may be stale\n", img.AppliedOffset())
 	case img.NextOffset() < target:

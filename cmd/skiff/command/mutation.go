@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -137,5 +137,5 @@ func (out outcome) failed(verb string) error {
 	if refused.isEmpty() {
 		return nil
 	}
-	return config.Failed(fix, "%s: %s", verb, refused.text())
+	return exit.Failed(fix, "%s: %s", verb, refused.text())
 }

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -62,14 +62,14 @@ func checkSameQuorum(a, b statusResult) error {
 	}
 	switch x, y := a.status, b.status; {
 	case x.GetPlan().GetClusterId() != y.GetPlan().GetClusterId():
-		return &config.ExitError{
-			Code: config.ExitRefused, Fix: "pass only the addresses of one cluster with --controllers; `skiff doctor` checks all of them",
+		return &exit.Error{
+			Code: exit.CodeRefused, Fix: "pass only the addresses of one cluster with --controllers; `skiff doctor` checks all of them",
 			Cause: fmt.Sprintf("the addresses lead to two clusters: %s belongs to cluster %s, and %s to cluster %s; nothing was changed",
 				a.address, x.GetPlan().GetClusterId(), b.address, y.GetPlan().GetClusterId()),
 		}
 	case x.GetActive() && y.GetActive() && !proto.Equal(x.GetLineage(), y.GetLineage()):
-		return &config.ExitError{
-			Code: config.ExitRefused, Fix: "run `skiff doctor`, and pass only the addresses of one quorum with --controllers",
+		return &exit.Error{
+			Code: exit.CodeRefused, Fix: "run `skiff doctor`, and pass only the addresses of one quorum with --controllers",
 			Cause: fmt.Sprintf("the addresses lead to two quorums: %s and %s are active controllers of different lineages; nothing was changed", a.address, b.address),
 		}
 	}

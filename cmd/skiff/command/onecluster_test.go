@@ -13,6 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -68,9 +69,9 @@ func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
 			"101": (*finder).quorumRemove, "103": (*finder).quorumReplace, "--to 102": (*finder).quorumTransfer,
 			"--voters 101@c1:9093": (*finder).quorumApply, "orders --yes": (*finder).topicDelete, "orders --dry-run": (*finder).topicDelete,
 		} {
-			expectExit(t, command(mistypedFinder(own, other)), args, config.ExitRefused, "typo:9093 to cluster "+other.Nodes[0].Status().ClusterID)
+			expectExit(t, command(mistypedFinder(own, other)), args, exit.CodeRefused, "typo:9093 to cluster "+other.Nodes[0].Status().ClusterID)
 		}
-		expectExit(t, mistypedFinder(own, other).quorumStatus(), "", config.ExitUnhealthy, "typo:9093 belongs to cluster")
+		expectExit(t, mistypedFinder(own, other).quorumStatus(), "", exit.CodeUnhealthy, "typo:9093 belongs to cluster")
 		report, err := mistypedFinder(own, other).examine(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -108,7 +109,7 @@ func TestCommandsRefuseAddressesOfTwoQuorums(t *testing.T) {
 		}
 		own.Crash(own.Nodes[2])
 		own.Await("two active controllers", func() bool { return own.Active() != nil && other.Active() != nil })
-		expectExit(t, mistypedFinder(own, other).quorumRemove(), "103", config.ExitRefused, "two quorums")
+		expectExit(t, mistypedFinder(own, other).quorumRemove(), "103", exit.CodeRefused, "two quorums")
 	})
 }
 

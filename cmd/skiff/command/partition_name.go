@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -25,7 +25,7 @@ func parsePartition(text string) (topic string, partition int32, err error) {
 	if topic, partition, ok := cutPartition(text); ok {
 		return topic, partition, nil
 	}
-	return "", 0, config.Usage("write TOPIC-PARTITION, for example orders-0", "%q is not a partition", text)
+	return "", 0, exit.Usage("write TOPIC-PARTITION, for example orders-0", "%q is not a partition", text)
 }
 
 // cutPartition splits the name of a partition at its last separator.
@@ -52,7 +52,7 @@ func parseSubject(text string) (topic string, partition *int32, err error) {
 		return topic, &n, err
 	}
 	if err := fsm.CheckTopicName(text); err != nil {
-		return "", nil, config.Usage("write TOPIC or TOPIC-PARTITION, for example orders or orders-0", "%v", err)
+		return "", nil, exit.Usage("write TOPIC or TOPIC-PARTITION, for example orders or orders-0", "%v", err)
 	}
 	return text, nil, nil
 }

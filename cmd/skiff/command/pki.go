@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 )
 
@@ -52,7 +52,7 @@ func (p *pkiFlags) report(cmd *cobra.Command, note string) error {
 
 func pkiError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return config.Failed("set --out to the directory that `skiff pki create` wrote; changes also need its ca.key", "%v", err)
+		return exit.Failed("set --out to the directory that `skiff pki create` wrote; changes also need its ca.key", "%v", err)
 	}
-	return config.Failed("`skiff pki show` lists the existing certificates", "%v", err)
+	return exit.Failed("`skiff pki show` lists the existing certificates", "%v", err)
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 )
 
@@ -32,7 +32,7 @@ run the command again: it never changes an existing certificate.`,
 				return err
 			}
 			if _, err := os.Stat(p.dir.Path("", pki.CAFile)); os.IsNotExist(err) && o.Cluster == "" {
-				return config.Usage("pass --name to create a CA, or --out to use an existing one", "there is no CA in %s", p.dir)
+				return exit.Usage("pass --name to create a CA, or --out to use an existing one", "there is no CA in %s", p.dir)
 			}
 			created, err := p.dir.Create(o, time.Now())
 			if err != nil {
@@ -59,7 +59,7 @@ func parseHolders(controllers, brokers, combined, clients []string) (holders []p
 		number, names, found := strings.Cut(text, "@")
 		id, err := strconv.ParseUint(number, 10, 31)
 		if !found || err != nil {
-			return nil, config.Usage("write for example --brokers 1@b1,2@b2+10.0.0.2", "node %q is not ID@HOST", text)
+			return nil, exit.Usage("write for example --brokers 1@b1,2@b2+10.0.0.2", "node %q is not ID@HOST", text)
 		}
 		hosts := strings.Split(names, "+")
 		for j, address := range hosts {
@@ -80,7 +80,7 @@ func parseHolders(controllers, brokers, combined, clients []string) (holders []p
 	}
 	for _, h := range holders {
 		if err := h.Validate(); err != nil {
-			return nil, config.Usage("skiff pki create --help", "%v", err)
+			return nil, exit.Usage("skiff pki create --help", "%v", err)
 		}
 	}
 	return holders, nil

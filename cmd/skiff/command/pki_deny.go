@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -87,24 +88,24 @@ func (d denyFlags) denial(args []string) (*metadatav1.DeniedCertificate, error) 
 	if d.cert != "" && len(args) == 0 && d.except == "" {
 		certificate, err := pki.ReadCertificate(d.cert)
 		if err != nil {
-			return nil, config.Usage("pass a certificate in PEM format", "%v", err)
+			return nil, exit.Usage("pass a certificate in PEM format", "%v", err)
 		}
 		if certificate.IsCA {
-			return nil, config.Usage("replace the CA with `skiff pki new-ca`", "%s is a CA, and denying its key would not deny the certificates that it has issued", d.cert)
+			return nil, exit.Usage("replace the CA with `skiff pki new-ca`", "%s is a CA, and denying its key would not deny the certificates that it has issued", d.cert)
 		}
 		return &metadatav1.DeniedCertificate{Name: principal.KeyFingerprint(certificate), Reason: cmp.Or(d.reason, "key of "+certificate.Subject.String())}, nil
 	}
 	if d.cert != "" || len(args) != 1 {
-		return nil, config.Usage(usage, "want either one name or --cert")
+		return nil, exit.Usage(usage, "want either one name or --cert")
 	}
 	if err := principal.CheckDeniable(args[0]); err != nil {
-		return nil, config.Usage("`skiff pki show` lists the names", "%v", err)
+		return nil, exit.Usage("`skiff pki show` lists the names", "%v", err)
 	}
 	denial := &metadatav1.DeniedCertificate{Name: args[0], Reason: d.reason}
 	if d.except != "" {
 		successor, err := pki.ReadCertificate(d.except)
 		if err != nil {
-			return nil, config.Usage("pass a certificate in PEM format", "%v", err)
+			return nil, exit.Usage("pass a certificate in PEM format", "%v", err)
 		}
 		setSuccessor(denial, successor)
 	}

@@ -3,7 +3,7 @@ package command
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func (p *pkiFlags) show() *cobra.Command {
@@ -13,7 +13,7 @@ func (p *pkiFlags) show() *cobra.Command {
 			if problems, err := p.print(cmd); err != nil || !problems {
 				return err
 			}
-			return &config.ExitError{Code: config.ExitUnhealthy, Cause: "a certificate needs attention", Fix: "run `skiff pki renew`; for a CA, see `skiff pki new-ca --help`"}
+			return &exit.Error{Code: exit.CodeUnhealthy, Cause: "a certificate needs attention", Fix: "run `skiff pki renew`; for a CA, see `skiff pki new-ca --help`"}
 		},
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -64,7 +64,7 @@ func (f *finder) voterCommand(req *quorumv1.ChangeQuorumRequest, cmd *cobra.Comm
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !parseVoterArg(args[0], req) {
-			return config.Usage("write skiff quorum "+cmd.Use, "invalid node %q", args[0])
+			return exit.Usage("write skiff quorum "+cmd.Use, "invalid node %q", args[0])
 		}
 		return f.changeVoter(cmd, req, keepCertificate)
 	}

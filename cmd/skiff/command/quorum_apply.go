@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -53,7 +54,7 @@ repeat, and must be repeated if it was interrupted.`,
 				return err
 			}
 			if err := bootstrap.CheckVoters(a.voters); err != nil {
-				return config.Usage("list each voter once, with a unique id and address", "%v", err)
+				return exit.Usage("list each voter once, with a unique id and address", "%v", err)
 			}
 			return a.run(cmd)
 		},
@@ -123,7 +124,7 @@ func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
 			fmt.Fprintln(a.f.stderr, "waiting for", config.Printable(waiting))
 		}
 		if !awaitNextPoll(ctx) {
-			return false, config.Failed("start the nodes and repeat the command", "no response from %s; nothing was changed", reported)
+			return false, exit.Failed("start the nodes and repeat the command", "no response from %s; nothing was changed", reported)
 		}
 	}
 }
@@ -138,12 +139,12 @@ func classifyNodes(results []statusResult, clusterID string) (running bool, sile
 			silent = append(silent, fmt.Sprintf("%s (%s)", r.address, client.Reason(r.err)))
 		case r.status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED, plan.GetJoin() != nil:
 			if clusterID != "" && clusterID != plan.GetClusterId() {
-				return false, nil, &config.ExitError{Code: config.ExitRefused, Fix: "correct the addresses; nothing was changed",
+				return false, nil, &exit.Error{Code: exit.CodeRefused, Fix: "correct the addresses; nothing was changed",
 					Cause: fmt.Sprintf("%s belongs to cluster %s, not to cluster %s", r.address, plan.GetClusterId(), clusterID)}
 			}
 			running, clusterID = true, plan.GetClusterId()
 		case plan.GetSnapshot() != nil:
-			return false, nil, &config.ExitError{Code: config.ExitRefused, Fix: "repeat the interrupted command; nothing was changed",
+			return false, nil, &exit.Error{Code: exit.CodeRefused, Fix: "repeat the interrupted command; nothing was changed",
 				Cause: r.address + " has an unfinished restore or recovery"}
 		case plan != nil:
 			interrupted = true
@@ -248,7 +249,7 @@ func (a *applying) awaitStart(ctx context.Context, v bootstrap.Voter) error {
 			return nil
 		}
 	}
-	return config.Failed("start the node and repeat the command", "node %d does not respond at %s; nothing was changed", v.NodeID, v.Address)
+	return exit.Failed("start the node and repeat the command", "node %d does not respond at %s; nothing was changed", v.NodeID, v.Address)
 }
 
 // execute runs changes side by side and waits for all of them.

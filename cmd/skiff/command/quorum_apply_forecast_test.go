@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -28,17 +28,17 @@ func TestApplyDryRunEndsLikeTheRealRun(t *testing.T) {
 	}{
 		"an addition allows the removal": {func(c *quorumtest.Cluster) string {
 			return votersFlag(c.Add(104), c.Nodes[0], c.Nodes[1])
-		}, config.ExitOK, "remove  103"},
+		}, exit.CodeOK, "remove  103"},
 		"the second removal uses up the margin": {func(c *quorumtest.Cluster) string {
 			return votersFlag(c.Add(104), c.Nodes[0])
-		}, config.ExitRefused, "remove node 103: without node 103, 2 of 2 voters would be healthy"},
+		}, exit.CodeRefused, "remove node 103: without node 103, 2 of 2 voters would be healthy"},
 		"the margin is given up": {func(c *quorumtest.Cluster) string {
 			return votersFlag(c.Nodes[0]) + " --accept-no-margin"
-		}, config.ExitOK, "remove  103"},
+		}, exit.CodeOK, "remove  103"},
 		"a dead voter stays": {func(c *quorumtest.Cluster) string {
 			c.Crash(c.Nodes[0])
 			return votersFlag(c.Add(104), c.Nodes[0]) + " --accept-no-margin"
-		}, config.ExitRefused, "remove node 103: without node 103, 1 of 2 voters would be healthy"},
+		}, exit.CodeRefused, "remove node 103: without node 103, 1 of 2 voters would be healthy"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -59,9 +59,9 @@ func TestApplyDryRunEndsLikeTheRealRun(t *testing.T) {
 func TestApplyDryRunChecksAnInit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
-		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 102@c1:9093", config.ExitRefused, "101")
-		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 101@c1:9093", config.ExitOK, "init")
-		expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "the quorum is not initialised")
+		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 102@c1:9093", exit.CodeRefused, "101")
+		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 101@c1:9093", exit.CodeOK, "init")
+		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "the quorum is not initialised")
 	})
 }
 
@@ -73,9 +73,9 @@ func TestApplyChecksTheVoterLimitFirst(t *testing.T) {
 		for i := range int32(controller.MaxVoters) {
 			c.Add(102 + i)
 		}
-		expectExit(t, old.quorumApply(), votersFlag(c.Nodes[2:]...)+" --dry-run", config.ExitOK, "remove  101")
+		expectExit(t, old.quorumApply(), votersFlag(c.Nodes[2:]...)+" --dry-run", exit.CodeOK, "remove  101")
 		for _, flag := range []string{" --dry-run", ""} {
-			expectExit(t, old.quorumApply(), votersFlag(c.Nodes[1:]...)+flag, config.ExitRefused, "limit of 15 voters")
+			expectExit(t, old.quorumApply(), votersFlag(c.Nodes[1:]...)+flag, exit.CodeRefused, "limit of 15 voters")
 		}
 		for target := range c.Active().Image().QuorumVoters() {
 			t.Errorf("the command has started to change node %d", target.ID)

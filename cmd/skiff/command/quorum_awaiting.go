@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -107,7 +107,7 @@ func electionOf(e *controllerv1.RecoveryElection) recoveryElection {
 func awaitingOf(r *controllerv1.ListAwaitingResponse) (awaitingStatus, error) {
 	lineage, err := fsm.LineageIDFromProto(r.GetLineage())
 	if err != nil {
-		return awaitingStatus{}, config.Failed("", "invalid response from the quorum: %v", err)
+		return awaitingStatus{}, exit.Failed("", "invalid response from the quorum: %v", err)
 	}
 	s := awaitingStatus{
 		Lineage: lineage.String(), Confirmed: r.GetConfirmed(), WaitMs: r.GetWaitMs(), Awaiting: r.GetAwaiting(), Elected: r.GetRecoveryElections(),
@@ -233,7 +233,7 @@ have lost.`,
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), status.summary())
 			if wait && status.Awaiting > 0 {
-				return &config.ExitError{Code: config.ExitUnhealthy, Cause: fmt.Sprintf("%d partitions are still waiting for brokers", status.Awaiting), Fix: "start the missing brokers, or elect without them: skiff elect --awaiting"}
+				return &exit.Error{Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("%d partitions are still waiting for brokers", status.Awaiting), Fix: "start the missing brokers, or elect without them: skiff elect --awaiting"}
 			}
 			return nil
 		},

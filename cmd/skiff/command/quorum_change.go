@@ -15,6 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -54,10 +55,10 @@ func (f *finder) activeMembership(ctx context.Context, c *client.Client) (*quoru
 	status, err := c.ActiveStatus(ctx)
 	switch {
 	case err != nil:
-		return nil, config.Failed("start the missing nodes; `skiff quorum status` shows the next step if their disks are lost",
+		return nil, exit.Failed("start the missing nodes; `skiff quorum status` shows the next step if their disks are lost",
 			"voters can change only while a majority is running: %s", client.Reason(err))
 	case status.GetMembership() == nil:
-		return nil, &config.ExitError{Code: config.ExitRefused, Fix: "upgrade all nodes, then run `skiff feature upgrade skiff.version=2`",
+		return nil, &exit.Error{Code: exit.CodeRefused, Fix: "upgrade all nodes, then run `skiff feature upgrade skiff.version=2`",
 			Cause: fmt.Sprintf("node %d runs an older version that cannot change voters", status.GetNodeId())}
 	}
 	return status.GetMembership(), nil
@@ -74,12 +75,12 @@ func (q *quorumChange) send(ctx context.Context) (err error) {
 	if q.resp, err = q.client.ChangeQuorum(ctx, q.req); err == nil {
 		return nil
 	}
-	exit := q.exitError(err)
+	stop := q.exitError(err)
 	// As in Kafka, the controller refuses a node that it cannot reach with the code of a timeout.
 	if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT && ctx.Err() == nil {
-		exit.Code = config.ExitRefused
+		stop.Code = exit.CodeRefused
 	}
-	return exit
+	return stop
 }
 
 // await waits until the change is done, and prints its progress.
@@ -143,19 +144,19 @@ func (q *quorumChange) verb() string {
 	return strings.ToLower(strings.TrimPrefix(q.req.GetChange().String(), "QUORUM_CHANGE_"))
 }
 
-func (q *quorumChange) exitError(err error) *config.ExitError {
-	exit := &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "`skiff quorum status` shows the voters and any change in progress", Err: err}
+func (q *quorumChange) exitError(err error) *exit.Error {
+	stop := &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: "`skiff quorum status` shows the voters and any change in progress", Err: err}
 	var refused *client.Error
 	if errors.As(err, &refused) {
-		exit.Cause = refused.Message
+		stop.Cause = refused.Message
 	}
 	switch client.CodeOf(err) {
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
 		controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_VOTER, controllerv1.ErrorCode_ERROR_CODE_VOTER_NOT_FOUND:
-		exit.Code = config.ExitRefused
+		stop.Code = exit.CodeRefused
 	}
-	exit.Cause = fmt.Sprintf("%s node %d: %s", q.verb(), q.req.GetNodeId(), exit.Cause)
-	return exit
+	stop.Cause = fmt.Sprintf("%s node %d: %s", q.verb(), q.req.GetNodeId(), stop.Cause)
+	return stop
 }
 
 // voterSet summarises the voters at one moment.

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -50,7 +50,7 @@ func TestReplaceWaitsForTheHistoryAfterTheVote(t *testing.T) {
 		f, old := finderOf(c), c.Others(c.Active())[0]
 		slowDown(t, c, old, delay)
 		n, start := c.Add(old.ID), time.Now()
-		expectExit(t, f.quorumReplace(), fmt.Sprintf("%d@%s", n.ID, n.Addr), config.ExitOK, "it votes, and is still copying the history")
+		expectExit(t, f.quorumReplace(), fmt.Sprintf("%d@%s", n.ID, n.Addr), exit.CodeOK, "it votes, and is still copying the history")
 		if took := time.Since(start); took < delay || took > 2*delay {
 			t.Errorf("the command took %s of virtual time, want a little more than %s", took, delay)
 		}

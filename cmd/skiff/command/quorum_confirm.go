@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -45,7 +45,7 @@ Partitions that are waiting for brokers continue to wait.`,
 				return quorumError("confirm", err)
 			}
 			if refused := resp.GetError(); refused != nil {
-				return config.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())
+				return exit.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())
 			}
 			value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !resp.GetAlready(), DryRun: dryRun, Awaiting: resp.GetAwaiting(), Elected: status.Elected}
 			table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}

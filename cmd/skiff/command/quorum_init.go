@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -122,7 +122,7 @@ func parseVoters(text string) ([]bootstrap.Voter, error) {
 			_, _, err = net.SplitHostPort(address)
 		}
 		if !found || err != nil || n < 0 {
-			return nil, config.Usage("write --voters 101@host1:9093,102@host2:9093,103@host3:9093", "voter %q is not ID@HOST:PORT", item)
+			return nil, exit.Usage("write --voters 101@host1:9093,102@host2:9093,103@host3:9093", "voter %q is not ID@HOST:PORT", item)
 		}
 		voters = append(voters, bootstrap.Voter{NodeID: int32(n), Address: address})
 	}
@@ -139,12 +139,12 @@ func (f *finder) initQuorum(ctx context.Context, voters []bootstrap.Voter, opts 
 	if err == nil {
 		return result, nil
 	}
-	var refused *bootstrap.RefusedError
+	var refused *exit.Error
 	switch {
 	case errors.As(err, &refused):
-		return result, &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
+		return result, refused
 	case errors.Is(err, bootstrap.ErrVoters):
-		return result, &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
+		return result, &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
 	}
-	return result, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("init: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
+	return result, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("init: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
 }

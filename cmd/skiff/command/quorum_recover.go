@@ -12,6 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/recovery"
@@ -94,7 +95,7 @@ func (r *recovering) run(ctx context.Context) error {
 	for _, dir := range r.witnesses {
 		found, err := readCopy(dir)
 		if err != nil {
-			return config.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", dir, err)
+			return exit.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", dir, err)
 		}
 		request.Copies = append(request.Copies, found)
 	}
@@ -113,10 +114,10 @@ func (r *recovering) run(ctx context.Context) error {
 
 // recoverError adds an exit code and a next step to a failed recovery.
 func recoverError(err error) error {
-	if refused := (*bootstrap.RefusedError)(nil); errors.As(err, &refused) || errors.Is(err, bootstrap.ErrVoters) {
+	if exit.CodeOf(err) == exit.CodeRefused || errors.Is(err, bootstrap.ErrVoters) {
 		return restoreError(err)
 	}
-	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("recover: %v", err), Fix: "start all voters and repeat the command; it resumes", Err: err}
+	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("recover: %v", err), Fix: "start all voters and repeat the command; it resumes", Err: err}
 }
 
 // recoverResult is what recover prints.
@@ -147,8 +148,8 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	case done.AlreadyInitialised:
 		r.note("already recovered; this is the report of that recovery")
 	case r.dryRun && !lost.Empty():
-		return &config.ExitError{
-			Code: config.ExitUnhealthy, Cause: "nothing was changed; the recovery would lose metadata " + lost.Text(),
+		return &exit.Error{
+			Code: exit.CodeUnhealthy, Cause: "nothing was changed; the recovery would lose metadata " + lost.Text(),
 			Fix: "start the stopped brokers, or pass their data directories with --witness; or accept the loss and omit --dry-run",
 		}
 	case r.dryRun:
@@ -160,7 +161,7 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	at := strings.Join(addressesOfVoters(r.voters), ",")
 	next := fmt.Sprintf("check `skiff quorum awaiting --controllers %s`, then allow metadata changes with `skiff quorum confirm --controllers %s`", at, at)
 	if r.confirm {
-		return &config.ExitError{Code: config.ExitUnhealthy, Cause: "recovered, but not confirmed: metadata is lost, or a broker was not available", Fix: next}
+		return &exit.Error{Code: exit.CodeUnhealthy, Cause: "recovered, but not confirmed: metadata is lost, or a broker was not available", Fix: next}
 	}
 	r.note("next: " + next)
 	return nil
@@ -183,7 +184,7 @@ func (r *recovering) activate(ctx context.Context, done bootstrap.Recovered) (co
 	defer c.Close()
 	active, err := c.ActiveStatus(ctx)
 	if err != nil {
-		return false, config.Failed("run `skiff doctor`", "the quorum is recovered, but: %v", err)
+		return false, exit.Failed("run `skiff doctor`", "the quorum is recovered, but: %v", err)
 	}
 	r.note(fmt.Sprintf("node %d is the active controller", active.GetNodeId()))
 	if !r.confirm || !done.Report.Complete() {
@@ -194,7 +195,7 @@ func (r *recovering) activate(ctx context.Context, done bootstrap.Recovered) (co
 		err = errors.New(resp.GetError().GetMessage())
 	}
 	if err != nil {
-		return false, config.Failed("repeat the command", "the quorum is recovered, but not confirmed: %v", err)
+		return false, exit.Failed("repeat the command", "the quorum is recovered, but not confirmed: %v", err)
 	}
 	r.note("the recovery is confirmed")
 	return true, nil

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -59,7 +58,7 @@ nodes have an active controller. It is safe to repeat. Run it as the user that o
 
 func (r *rejoining) run(cmd *cobra.Command) error {
 	if r.dir == "" {
-		return config.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
+		return exit.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
 	}
 	if err := checkNodeOwner(r.dir); err != nil {
 		return err
@@ -122,15 +121,15 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 		}
 	}
 	if err != nil {
-		return &config.ExitError{
-			Code: config.ExitRefused, Cause: fmt.Sprintf("no active controller at %s; nothing was changed: %s", strings.Join(controllers, ", "), client.Reason(err)),
+		return &exit.Error{
+			Code: exit.CodeRefused, Cause: fmt.Sprintf("no active controller at %s; nothing was changed: %s", strings.Join(controllers, ", "), client.Reason(err)),
 			Fix: "start the other nodes, or pass their addresses with --controllers; if their disks are lost, keep this one and run `skiff doctor`", Err: err,
 		}
 	}
 	found := status.GetPlan().GetClusterId()
 	if plan.ClusterID != "" && found != plan.ClusterID {
-		return &config.ExitError{
-			Code: config.ExitRefused, Fix: "correct --data-dir or --controllers",
+		return &exit.Error{
+			Code: exit.CodeRefused, Fix: "correct --data-dir or --controllers",
 			Cause: fmt.Sprintf("%s belongs to cluster %s, but the active controller belongs to cluster %s; nothing was changed", r.dir, plan.ClusterID, found),
 		}
 	}
@@ -152,7 +151,7 @@ func checkNodeOwner(dir string) error {
 		return rejoinError(err)
 	}
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) != os.Geteuid() {
-		return config.Failed(fmt.Sprintf("repeat the command with sudo -u '#%d'", stat.Uid),
+		return exit.Failed(fmt.Sprintf("repeat the command with sudo -u '#%d'", stat.Uid),
 			"the files in %s belong to user %d, but this command runs as user %d", dir, stat.Uid, os.Geteuid())
 	}
 	return nil
@@ -162,11 +161,11 @@ func rejoinError(err error) error {
 	var stop *exit.Error
 	switch {
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
-		return config.Failed("stop the node first", "%v", err)
+		return exit.Failed("stop the node first", "%v", err)
 	case errors.Is(err, identity.ErrNotQuorumDirectory), errors.Is(err, fs.ErrNotExist):
-		return config.Usage("pass the node's metadata.log.dir; for a new disk, start the node and run `skiff quorum replace ID`", "%v", err)
+		return exit.Usage("pass the node's metadata.log.dir; for a new disk, start the node and run `skiff quorum replace ID`", "%v", err)
 	case errors.As(err, &stop):
-		return &config.ExitError{Code: stop.Code, Cause: stop.Cause, Fix: stop.Fix, Err: err}
+		return stop
 	}
-	return config.Failed("correct the cause and repeat the command; it resumes", "%v", err)
+	return exit.Failed("correct the cause and repeat the command; it resumes", "%v", err)
 }

@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -18,9 +18,9 @@ func TestRejoinNeverSetsAMajorityAside(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		followers := c.Others(c.Active())
 		c.Crash(followers[0])
-		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+followers[0].Dir, config.ExitOK, "start the node")
+		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+followers[0].Dir, exit.CodeOK, "start the node")
 		c.Crash(followers[1])
-		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+followers[1].Dir, config.ExitRefused, "no majority without this node")
+		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+followers[1].Dir, exit.CodeRefused, "no majority without this node")
 		c.Start(followers[0])
 		c.Start(followers[1])
 		c.AwaitSame()
@@ -38,6 +38,6 @@ func TestRejoinWarnsThatItNeedsLevel2(t *testing.T) {
 		c.AwaitSame()
 		follower := c.Others(c.Active())[0]
 		c.Crash(follower)
-		expectExit(t, finderOf(c).quorumRejoin(), "--dry-run --data-dir "+follower.Dir, config.ExitOK, "skiff feature upgrade skiff.version=2")
+		expectExit(t, finderOf(c).quorumRejoin(), "--dry-run --data-dir "+follower.Dir, exit.CodeOK, "skiff feature upgrade skiff.version=2")
 	})
 }

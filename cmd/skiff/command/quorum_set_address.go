@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -40,7 +40,7 @@ nodes have moved and their configuration still has the old addresses. It is safe
 		RunE: func(cmd *cobra.Command, args []string) error {
 			moved, err := parseVoters(args[0])
 			if err != nil || len(moved) != 1 {
-				return config.Usage("write 103@host:9093", "%q is not ID@HOST:PORT", args[0])
+				return exit.Usage("write 103@host:9093", "%q is not ID@HOST:PORT", args[0])
 			}
 			return f.setAddress(cmd, moved[0], dryRun)
 		},
@@ -60,12 +60,12 @@ func (f *finder) setAddress(cmd *cobra.Command, moved bootstrap.Voter, dryRun bo
 	found, err := c.QuorumStatus(ctx, moved.Address)
 	switch {
 	case err != nil:
-		return config.Failed("start the node at that address first", "no quorum node responds at %s: %s", moved.Address, client.Reason(err))
+		return exit.Failed("start the node at that address first", "no quorum node responds at %s: %s", moved.Address, client.Reason(err))
 	case found.GetNodeId() != moved.NodeID:
-		return &config.ExitError{Code: config.ExitRefused, Fix: "correct the id or the address",
+		return &exit.Error{Code: exit.CodeRefused, Fix: "correct the id or the address",
 			Cause: fmt.Sprintf("%s is node %d, not node %d", moved.Address, found.GetNodeId(), moved.NodeID)}
 	case found.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED:
-		return &config.ExitError{Code: config.ExitRefused, Fix: fmt.Sprintf("mount its volume, or run `skiff quorum replace %d@%s`", moved.NodeID, moved.Address),
+		return &exit.Error{Code: exit.CodeRefused, Fix: fmt.Sprintf("mount its volume, or run `skiff quorum replace %d@%s`", moved.NodeID, moved.Address),
 			Cause: fmt.Sprintf("node %d at %s has an empty directory", moved.NodeID, moved.Address)}
 	}
 	targets := slices.Clone(controllers)
@@ -111,7 +111,7 @@ func announce(ctx context.Context, c *client.Client, targets []string, request *
 
 func (f *finder) printAnnounced(cmd *cobra.Command, request *quorumv1.AnnounceRequest, results []*announcedTo) error {
 	if len(results) == 0 {
-		return config.Failed("pass the current addresses of the other nodes with --controllers", "no quorum node other than %d responds", request.GetNodeId())
+		return exit.Failed("pass the current addresses of the other nodes with --controllers", "no quorum node other than %d responds", request.GetNodeId())
 	}
 	table := output.Rows{Head: []string{"on node", "previous address", "changed", "error"}}
 	for _, r := range results {
@@ -121,7 +121,7 @@ func (f *finder) printAnnounced(cmd *cobra.Command, request *quorumv1.AnnounceRe
 		return err
 	}
 	if i := slices.IndexFunc(results, func(r *announcedTo) bool { return r.Error != "" }); i >= 0 {
-		return config.Failed("correct the cause and repeat the command", "node %d did not accept the address: %s", results[i].NodeID, results[i].Error)
+		return exit.Failed("correct the cause and repeat the command", "node %d did not accept the address: %s", results[i].NodeID, results[i].Error)
 	}
 	if request.GetDryRun() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "dry run: nothing was changed")

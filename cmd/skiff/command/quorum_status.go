@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -121,14 +121,14 @@ func (s quorumStatus) exitError() error {
 	case d == diagnosis{}:
 		return nil
 	case !slices.ContainsFunc(s.Nodes, nodeStatus.reachable):
-		return config.Failed(d.fix, "%s", d.cause)
+		return exit.Failed(d.fix, "%s", d.cause)
 	case strings.HasPrefix(d.fix, waitFix):
 		// Waiting does not help if doctor has a cause, such as a changed address.
 		if p := s.problems()[0]; p.Kind != problemNotReady && p.Kind != problemNodeDown {
 			d = diagnosis{d.cause + "; " + p.Cause, p.Fix}
 		}
 	}
-	return &config.ExitError{Code: config.ExitUnhealthy, Cause: "the quorum is not healthy: " + d.cause, Fix: d.fix}
+	return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the quorum is not healthy: " + d.cause, Fix: d.fix}
 }
 
 // lineageText formats a lineage, and the zero value as "".

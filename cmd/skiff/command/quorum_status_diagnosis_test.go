@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // quorumOf returns the status of n healthy nodes. The first is the active controller.
@@ -160,8 +160,8 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 		if d := s.diagnose(); !strings.Contains(d.cause, c.cause) || !strings.Contains(d.fix, c.fix) {
 			t.Errorf("%s: %+v", name, d)
 		}
-		var exit *config.ExitError
-		if err := s.exitError(); !errors.As(err, &exit) || exit.Code != config.ExitUnhealthy {
+		var stop *exit.Error
+		if err := s.exitError(); !errors.As(err, &stop) || stop.Code != exit.CodeUnhealthy {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

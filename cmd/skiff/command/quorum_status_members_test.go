@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -51,9 +51,9 @@ func TestStatusAndMetricsShowTheMembers(t *testing.T) {
 		add := finderOf(c)
 		cmd := add.quorumAdd()
 		cmd.Flags().DurationVar(&add.timeout, "timeout", 0, "")
-		expectExit(t, cmd, "104@c4:9093 --timeout 20s", config.ExitFailed, "not done yet")
+		expectExit(t, cmd, "104@c4:9093 --timeout 20s", exit.CodeFailed, "not done yet")
 		checkMembershipMetrics(t, registries[leader.ID], "change_in_progress=1 failure_tolerance=0 healthy_voters=2 learners=1 voters=3")
-		out := expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "BEHIND  HEARD")
+		out := expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "BEHIND  HEARD")
 		for id, cells := range map[int32]string{
 			leader.ID: `true +0 +- +1.4.0 `, follower.ID: `false +0 +(0s|\d+ms) +1.4.0 `, stopped.ID: `false +- +2\d[.\d]*s +- `,
 			learner.ID: `learner .* false +0 +(0s|\d+ms) +1.4.0 .*cannot reach`,

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -70,7 +70,7 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 	status := fetchQuorumStatus(ctx, c, controllers)
 	at := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.State == "Leader" })
 	if at < 0 {
-		return transferResult{}, config.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
+		return transferResult{}, exit.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
 	}
 	value := transferResult{From: status.Nodes[at].ID, To: to}
 	switch {
@@ -84,7 +84,7 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 	}
 	resp, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
 	if err != nil {
-		return value, config.Failed(transferFix, "transfer: %s", client.Reason(err))
+		return value, exit.Failed(transferFix, "transfer: %s", client.Reason(err))
 	}
 	if value.To = resp.GetLeaderId(); value.To < 0 {
 		value.To = awaitActive(ctx, c, controllers)
@@ -97,9 +97,9 @@ func checkTransfer(ctx context.Context, c *client.Client, leader nodeStatus, to 
 	resp, err := c.CheckTransfer(ctx, leader.Address, to)
 	switch {
 	case grpcstatus.Code(err) == codes.Unimplemented:
-		return -1, config.Failed("check the target with `skiff quorum status`, and leave out --dry-run", "transfer: node %d runs an older build that has no dry run", leader.ID)
+		return -1, exit.Failed("check the target with `skiff quorum status`, and leave out --dry-run", "transfer: node %d runs an older build that has no dry run", leader.ID)
 	case err != nil:
-		return -1, config.Failed(transferFix, "transfer: %s", client.Reason(err))
+		return -1, exit.Failed(transferFix, "transfer: %s", client.Reason(err))
 	}
 	return resp.GetNodeId(), nil
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -19,14 +19,14 @@ func TestTransferDryRunAcceptsOnlyAHealthyVoter(t *testing.T) {
 			t.Helper()
 			expectExit(t, finderOf(c).quorumTransfer(), fmt.Sprint("--dry-run --to=", to), code, text)
 		}
-		dryRun(999, config.ExitFailed, "node 999 is not a voter")
+		dryRun(999, exit.CodeFailed, "node 999 is not a voter")
 		c.Isolate(faulty) // for the next second, every status still shows it as healthy
-		dryRun(faulty.ID, config.ExitFailed, "does not respond")
+		dryRun(faulty.ID, exit.CodeFailed, "does not respond")
 		c.Crash(faulty)
 		c.Heal(faulty)
-		dryRun(faulty.ID, config.ExitFailed, "does not respond")
-		dryRun(healthy.ID, config.ExitOK, fmt.Sprint(healthy.ID))
-		dryRun(-1, config.ExitOK, fmt.Sprint(healthy.ID))
+		dryRun(faulty.ID, exit.CodeFailed, "does not respond")
+		dryRun(healthy.ID, exit.CodeOK, fmt.Sprint(healthy.ID))
+		dryRun(-1, exit.CodeOK, fmt.Sprint(healthy.ID))
 		if c.Active() != leader {
 			t.Errorf("a dry run has changed the controller:\n%s", c.Describe())
 		}

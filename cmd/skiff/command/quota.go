@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -41,7 +41,7 @@ func parseQuotaTarget(args []string) (quotaTarget, error) {
 		part := &metadatav1.QuotaEntity{Type: kind}
 		if args = args[1:]; !general {
 			if len(args) == 0 {
-				return quotaTarget{}, config.Usage(fix, "missing value after %s", kind)
+				return quotaTarget{}, exit.Usage(fix, "missing value after %s", kind)
 			}
 			part.Name, args = proto.String(args[0]), args[1:]
 		}
@@ -52,7 +52,7 @@ func parseQuotaTarget(args []string) (quotaTarget, error) {
 	}
 	entity, err := fsm.QuotaEntityFromProto(parts)
 	if err != nil {
-		return quotaTarget{}, config.Usage(fix, "%v", err)
+		return quotaTarget{}, exit.Usage(fix, "%v", err)
 	}
 	return quotaTarget{entity: entity, rest: args}, nil
 }

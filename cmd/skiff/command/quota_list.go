@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // listedQuota is one quota in the output of list.
@@ -30,7 +30,7 @@ func (f *finder) quotaList() *cobra.Command {
 		Args: func(_ *cobra.Command, args []string) error {
 			target, err := parseQuotaTarget(args)
 			if err == nil && len(target.rest) > 0 {
-				err = config.Usage("write "+quotaClients, "unknown quota entity type %q", target.rest[0])
+				err = exit.Usage("write "+quotaClients, "unknown quota entity type %q", target.rest[0])
 			}
 			return err
 		},

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -61,9 +61,9 @@ func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.Quot
 	case err != nil:
 		return target, nil, err
 	case target.entity == fsm.QuotaEntity{}:
-		return target, nil, config.Usage("write "+quotaClients, "missing user, client id or IP address")
+		return target, nil, exit.Usage("write "+quotaClients, "missing user, client id or IP address")
 	case len(target.rest) == 0:
-		return target, nil, config.Usage("skiff quota "+verb+" --help", "no quotas to %s", verb)
+		return target, nil, exit.Usage("skiff quota "+verb+" --help", "no quotas to %s", verb)
 	}
 	var changes []*controllerv1.QuotaChange
 	for _, word := range target.rest {
@@ -72,7 +72,7 @@ func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.Quot
 		if verb == "set" {
 			value, err := strconv.ParseFloat(text, 64)
 			if !given || key == "" || err != nil {
-				return target, nil, config.Usage("write KEY=NUMBER, for example controller_mutation_rate=10", "invalid quota %q", word)
+				return target, nil, exit.Usage("write KEY=NUMBER, for example controller_mutation_rate=10", "invalid quota %q", word)
 			}
 			change.Value = proto.Float64(value)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -42,7 +42,7 @@ func readPlan(cmd *cobra.Command, path string) ([]plannedMove, error) {
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			return nil, config.Usage("pass a plan file, or - for standard input", "%v", err)
+			return nil, exit.Usage("pass a plan file, or - for standard input", "%v", err)
 		}
 		defer file.Close()
 		in = file
@@ -51,11 +51,11 @@ func readPlan(cmd *cobra.Command, path string) ([]plannedMove, error) {
 	decoder := json.NewDecoder(io.LimitReader(in, planBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&plan); err != nil {
-		return nil, config.Usage("create one with `skiff reassign plan -o json`", "%s is not a valid reassignment plan: %v", path, err)
+		return nil, exit.Usage("create one with `skiff reassign plan -o json`", "%s is not a valid reassignment plan: %v", path, err)
 	}
 	for _, m := range plan {
 		if len(m.To) == 0 {
-			return nil, config.Usage("list the target brokers of every partition in the field \"to\"", "%s-%d has no \"to\"", m.Topic, m.Partition)
+			return nil, exit.Usage("list the target brokers of every partition in the field \"to\"", "%s-%d has no \"to\"", m.Topic, m.Partition)
 		}
 	}
 	return plan, nil

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -24,7 +24,7 @@ A cancel is refused if it would drop in-sync or eligible replicas and leave fewe
 min.insync.replicas of them. Reassign the partition to its original replicas instead.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if all == (len(args) > 0) {
-				return config.Usage("pass either partition names or --all", "missing or conflicting selection of partitions")
+				return exit.Usage("pass either partition names or --all", "missing or conflicting selection of partitions")
 			}
 			var moves []*controllerv1.Reassignment
 			for _, arg := range args {

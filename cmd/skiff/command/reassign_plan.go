@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
@@ -41,7 +41,7 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 			}
 			moves, err := controller.Plan(img, o)
 			if err != nil {
-				return config.Failed("`skiff broker list` shows which brokers are active", "plan: %v", err)
+				return exit.Failed("`skiff broker list` shows which brokers are active", "plan: %v", err)
 			}
 			plan := []plannedMove{}
 			table := output.Rows{Head: []string{"topic", "partition", "from", "to", "copied"}}
@@ -66,12 +66,12 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 func checkPlanned(img *fsm.Image, o controller.PlanOptions) error {
 	for _, name := range o.Topics {
 		if _, ok := img.TopicByName(name); !ok {
-			return config.Failed("`skiff topic list` shows the existing topics", "there is no topic %q", name)
+			return exit.Failed("`skiff topic list` shows the existing topics", "there is no topic %q", name)
 		}
 	}
 	for _, id := range o.Exclude {
 		if _, ok := img.Broker(id); !ok && img.NumReplicasOf(id) == 0 {
-			return config.Failed("`skiff broker list` shows the registered brokers", "no broker %d is registered, and no partition has a replica there", id)
+			return exit.Failed("`skiff broker list` shows the registered brokers", "no broker %d is registered, and no partition has a replica there", id)
 		}
 	}
 	return nil

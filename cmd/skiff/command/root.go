@@ -3,7 +3,7 @@
 // file, as in quota_set_unset.go.
 //
 // Results go to stdout in the format selected by -o. Errors go to stderr, as one line for the cause and one for the
-// fix. Commands return a [config.ExitError] to set the exit code.
+// fix. Commands return a [exit.Error] to set the exit code.
 package command
 
 import (
@@ -19,6 +19,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Main runs the tool and returns its exit code.
@@ -67,7 +68,7 @@ func parentCommand(use, short string) *cobra.Command {
 			if len(args) == 0 {
 				return nil
 			}
-			return config.Usage(fixUnknown(cmd, args[0]), "unknown command %q for %q", args[0], cmd.CommandPath())
+			return exit.Usage(fixUnknown(cmd, args[0]), "unknown command %q for %q", args[0], cmd.CommandPath())
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -87,7 +88,7 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	return config.Usage(cmd.CommandPath()+" --help", "%s takes no arguments, got %q", cmd.CommandPath(), args)
+	return exit.Usage(cmd.CommandPath()+" --help", "%s takes no arguments, got %q", cmd.CommandPath(), args)
 }
 
 // oneArg requires exactly one non-empty argument.
@@ -95,7 +96,7 @@ func oneArg(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return nonEmptyArgs(cmd, args)
 	}
-	return config.Usage(cmd.CommandPath()+" --help", "%s takes one argument, got %d", cmd.CommandPath(), len(args))
+	return exit.Usage(cmd.CommandPath()+" --help", "%s takes one argument, got %d", cmd.CommandPath(), len(args))
 }
 
 // atLeastOneArg requires one or more non-empty arguments.
@@ -103,13 +104,13 @@ func atLeastOneArg(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return nonEmptyArgs(cmd, args)
 	}
-	return config.Usage(cmd.CommandPath()+" --help", "%s takes at least one argument", cmd.CommandPath())
+	return exit.Usage(cmd.CommandPath()+" --help", "%s takes at least one argument", cmd.CommandPath())
 }
 
 // nonEmptyArgs rejects empty arguments, which usually come from unset shell variables.
 func nonEmptyArgs(cmd *cobra.Command, args []string) error {
 	if i := slices.Index(args, ""); i >= 0 {
-		return config.Usage("is a shell variable unset? See "+cmd.CommandPath()+" --help", "argument %d of %s is empty", i+1, cmd.CommandPath())
+		return exit.Usage("is a shell variable unset? See "+cmd.CommandPath()+" --help", "argument %d of %s is empty", i+1, cmd.CommandPath())
 	}
 	return nil
 }

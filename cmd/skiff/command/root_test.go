@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // skiff runs the tool and returns its exit code and what it wrote.
@@ -36,7 +36,7 @@ func TestUsageErrorsExitWithTwoAndSayWhereHelpIs(t *testing.T) {
 		{"topic", "create", "x", "--config", "novalue"}, {"log", "dump", "nowhere"}, {"log", "dump", t.TempDir(), "-o", "yaml"},
 	} {
 		code, stdout, stderr := skiff(t, args...)
-		if code != config.ExitUsage {
+		if code != exit.CodeUsage {
 			t.Errorf("%q: exit %d, want 2: %s", args, code, stderr)
 		}
 		lines := strings.Split(strings.TrimSuffix(stderr, "\n"), "\n")
@@ -64,7 +64,7 @@ func TestNoFlagTakesAnEmptyValue(t *testing.T) {
 				return // not a string flag, or --admin, where empty disables the server
 			}
 			tried++
-			if code, _, stderr := skiff(t, append(path, "--"+f.Name, "")...); code != config.ExitUsage || !strings.Contains(stderr, "--"+f.Name+` "": it is empty`) {
+			if code, _, stderr := skiff(t, append(path, "--"+f.Name, "")...); code != exit.CodeUsage || !strings.Contains(stderr, "--"+f.Name+` "": it is empty`) {
 				t.Errorf("%s --%s '': exit %d: %s", cmd.CommandPath(), f.Name, code, stderr)
 			}
 		}
@@ -75,7 +75,7 @@ func TestNoFlagTakesAnEmptyValue(t *testing.T) {
 	if tried < 200 {
 		t.Errorf("only %d flags were tried", tried)
 	}
-	if code, _, stderr := skiff(t, "topic", "list", "--controllers", "a:1,,b:1"); code != config.ExitUsage || !strings.Contains(stderr, "it is empty") {
+	if code, _, stderr := skiff(t, "topic", "list", "--controllers", "a:1,,b:1"); code != exit.CodeUsage || !strings.Contains(stderr, "it is empty") {
 		t.Errorf("an empty item: exit %d: %s", code, stderr)
 	}
 }
@@ -92,7 +92,7 @@ func TestFlagErrorsAreForPeople(t *testing.T) {
 		"--to-offset -1: the offset must not be negative":          {"group", "reset", "readers", "--to-offset=-1"},
 		"want one reset target, got 2":                             {"group", "reset", "readers", "--to-earliest", "--to-latest"},
 	} {
-		if code, _, stderr := skiff(t, args...); code != config.ExitUsage || !strings.Contains(stderr, words) || strings.Contains(stderr, "strconv") {
+		if code, _, stderr := skiff(t, args...); code != exit.CodeUsage || !strings.Contains(stderr, words) || strings.Contains(stderr, "strconv") {
 			t.Errorf("%q: exit %d: %s", args, code, stderr)
 		}
 	}
@@ -106,7 +106,7 @@ func TestTyposGetSuggestions(t *testing.T) {
 		"did you mean --partitions?":         {"topic", "create", "x", "--partition", "3"},
 		"did you mean --node-id?":            {"brokerd", "--nodeid", "3"},
 	} {
-		if code, _, stderr := skiff(t, args...); code != config.ExitUsage || !strings.Contains(stderr, want) {
+		if code, _, stderr := skiff(t, args...); code != exit.CodeUsage || !strings.Contains(stderr, want) {
 			t.Errorf("%q: exit %d, want %q: %s", args, code, want, stderr)
 		}
 	}
@@ -116,7 +116,7 @@ func TestTyposGetSuggestions(t *testing.T) {
 func TestControllersComeFromTheEnvironment(t *testing.T) {
 	t.Setenv("SKIFF_CONTROLLERS", "127.0.0.1:1, 127.0.0.1:2")
 	code, _, stderr := skiff(t, "topic", "list", "--timeout", "100ms")
-	if code != config.ExitFailed || !strings.Contains(stderr, "127.0.0.1:1: connection refused; 127.0.0.1:2: connection refused") {
+	if code != exit.CodeFailed || !strings.Contains(stderr, "127.0.0.1:1: connection refused; 127.0.0.1:2: connection refused") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 	if _, _, stderr = skiff(t, "topic", "list", "--data", t.TempDir()); !strings.Contains(stderr, "there is no cluster in") {
@@ -126,7 +126,7 @@ func TestControllersComeFromTheEnvironment(t *testing.T) {
 
 func TestHelpIsNoError(t *testing.T) {
 	for _, args := range [][]string{{}, {"--help"}, {"topic"}, {"quorum", "--help"}} {
-		if code, stdout, stderr := skiff(t, args...); code != config.ExitOK || !strings.Contains(stdout, "Usage:") || stderr != "" {
+		if code, stdout, stderr := skiff(t, args...); code != exit.CodeOK || !strings.Contains(stdout, "Usage:") || stderr != "" {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
@@ -151,7 +151,7 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 
 func TestVersionInEveryFormat(t *testing.T) {
 	for format, want := range map[string]string{"table": "version   ", "json": `"version": "`, "yaml": "version: "} {
-		if code, stdout, _ := skiff(t, "version", "-o", format); code != config.ExitOK || !strings.HasPrefix(strings.TrimLeft(stdout, "{\n "), want) {
+		if code, stdout, _ := skiff(t, "version", "-o", format); code != exit.CodeOK || !strings.HasPrefix(strings.TrimLeft(stdout, "{\n "), want) {
 			t.Errorf("%s: %d %q", format, code, stdout)
 		}
 	}
@@ -164,7 +164,7 @@ func TestConfigPrintShowsSources(t *testing.T) {
 	}
 	t.Setenv("KAFKA_BROKER_RACK", "r1")
 	code, stdout, stderr := skiff(t, "config", "print", "brokerd", "--config", file, "--data", "/d", "-o", "json")
-	if code != config.ExitOK || !strings.Contains(stderr, "num.io.threads") {
+	if code != exit.CodeOK || !strings.Contains(stderr, "num.io.threads") {
 		t.Fatalf("exit %d: %s", code, stderr)
 	}
 	var values []printedValue
@@ -179,7 +179,7 @@ func TestConfigPrintShowsSources(t *testing.T) {
 			t.Errorf("%s = %q (%s), want %q", v.Key, v.Value, v.Source, w)
 		}
 	}
-	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data", "/d", "--controllers", "127.0.0.1:1"); code != config.ExitOK || stdout != "ok\n" {
+	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data", "/d", "--controllers", "127.0.0.1:1"); code != exit.CodeOK || stdout != "ok\n" {
 		t.Errorf("check: %d %q", code, stdout)
 	}
 }
@@ -231,7 +231,7 @@ func TestUnreachableClusterFailsWithOne(t *testing.T) {
 		{"quorum", "transfer", "--controllers", "127.0.0.1:1", "--timeout", "1s"},
 	} {
 		code, _, stderr := skiff(t, args...)
-		if code != config.ExitFailed || !strings.Contains(stderr, "127.0.0.1:1") || strings.Count(stderr, "\n") != 2 {
+		if code != exit.CodeFailed || !strings.Contains(stderr, "127.0.0.1:1") || strings.Count(stderr, "\n") != 2 {
 			t.Errorf("%q: exit %d: %q", args, code, stderr)
 		}
 	}

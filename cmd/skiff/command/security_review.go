@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -41,7 +41,7 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 		Example: "  skiff security review\n  skiff security review --before 2026-01-31T15:04:05Z --reset",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if reset && before == "" {
-				return config.Usage("pass the time at which the cluster was secured, or 0s to remove everything", "--reset needs --before")
+				return exit.Usage("pass the time at which the cluster was secured, or 0s to remove everything", "--reset needs --before")
 			}
 			found, err := f.findGrants(cmd, before)
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -27,7 +28,7 @@ func TestSecurityCommandsValidateArguments(t *testing.T) {
 		{"token", "create"}, {"token", "create", "--owner", "ann"}, {"token", "create", "--owner", "User:ann", "--renewer", "bob"},
 		{"token", "expire", "id", "--in", "-1s"}, {"token", "renew"},
 	} {
-		if code, stdout, stderr := skiff(t, args...); code != config.ExitUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
+		if code, stdout, stderr := skiff(t, args...); code != exit.CodeUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
 			t.Errorf("%q: exit %d, %q, %q", args, code, stdout, stderr)
 		}
 	}
@@ -133,7 +134,7 @@ func TestOutputOutsideTablesIsEscaped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config.Report(&out, "skiff", config.Failed(name, "%s", name))
+	config.Report(&out, "skiff", exit.Failed(name, "%s", name))
 	_, _, warning := skiff(t, "config", "print", "brokerd", "--set", "ssl."+name+"=1")
 	if text := out.String() + warning; strings.ContainsAny(text, "\x1b\a\u009b") || !strings.Contains(warning, `\u001b`) {
 		t.Errorf("got %q", text)

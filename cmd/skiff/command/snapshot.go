@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // snapshotTimeout is the default --timeout of the snapshot commands, which may transfer large files.
@@ -71,13 +71,13 @@ func position(lineage fsm.LineageID, offset int64) string {
 func badSnapshot(path string, err error) error {
 	var newer *fsm.NewerSnapshotError
 	if errors.As(err, &newer) {
-		return &config.ExitError{
-			Code: config.ExitFailed, Cause: fmt.Sprintf("%s was written by a newer version: %v", path, newer),
+		return &exit.Error{
+			Code: exit.CodeFailed, Cause: fmt.Sprintf("%s was written by a newer version: %v", path, newer),
 			Fix: "use the version that wrote it, or a newer one", Err: err,
 		}
 	}
-	return &config.ExitError{
-		Code: config.ExitFailed, Cause: fmt.Sprintf("%s is not a valid snapshot: %v", path, err),
+	return &exit.Error{
+		Code: exit.CodeFailed, Cause: fmt.Sprintf("%s is not a valid snapshot: %v", path, err),
 		Fix: "use another snapshot, or create one with `skiff snapshot save`", Err: err,
 	}
 }

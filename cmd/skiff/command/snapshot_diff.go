@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // diffSide is one side of a diff.
@@ -76,7 +77,7 @@ Exits like diff: 0 if there are no differences, 1 if there are, and 2 on an erro
 		Example: "  skiff snapshot diff monday.snapshot tuesday.snapshot\n  skiff snapshot diff nightly.snapshot --live -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if want := 2 - boolToInt(live); len(args) != want {
-				return config.Usage(cmd.CommandPath()+" --help", "%s takes %d arguments here, got %d", cmd.CommandPath(), want, len(args))
+				return exit.Usage(cmd.CommandPath()+" --help", "%s takes %d arguments here, got %d", cmd.CommandPath(), want, len(args))
 			}
 			return nil
 		},
@@ -120,7 +121,7 @@ func (f *finder) diff(ctx context.Context, w, progress io.Writer, args []string,
 	if result.Equal {
 		return nil
 	}
-	return config.Failed("", "%s and %s differ in %s", sideA.Source, sideB.Source, result.summary())
+	return exit.Failed("", "%s and %s differ in %s", sideA.Source, sideB.Source, result.summary())
 }
 
 func (d diffed) printChanges(w io.Writer, format output.Format) error {
@@ -138,7 +139,7 @@ func (d diffed) printChanges(w io.Writer, format output.Format) error {
 		fmt.Fprintln(out, config.Printable(fsm.Change{Kind: c.Kind, Name: c.Name, Field: c.Field, Old: c.A, New: c.B}.String()))
 	}
 	if err := out.Flush(); err != nil {
-		return config.Failed("", "print: %v", err)
+		return exit.Failed("", "print: %v", err)
 	}
 	return nil
 }
@@ -158,11 +159,11 @@ func (d diffed) summary() string {
 
 // cannotCompare changes an error's exit code to 2, because diff uses 1 for "the inputs differ".
 func cannotCompare(err error) error {
-	var exit *config.ExitError
-	if !errors.As(err, &exit) {
-		return &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Err: err}
+	var stop *exit.Error
+	if !errors.As(err, &stop) {
+		return &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Err: err}
 	}
-	return &config.ExitError{Code: config.ExitUsage, Cause: exit.Cause, Fix: exit.Fix, Err: err}
+	return &exit.Error{Code: exit.CodeUsage, Cause: stop.Cause, Fix: stop.Fix, Err: err}
 }
 
 // imageOf reads the metadata of a snapshot file or a data directory.
@@ -173,7 +174,7 @@ func imageOf(path string, progress io.Writer) (*fsm.Image, diffSide, error) {
 			return nil, diffSide{}, err
 		}
 		if from.trouble != nil {
-			return nil, diffSide{}, config.Failed("save the readable part with `skiff snapshot save FILE --data-dir DIR`, and compare that file", "%s: %v", path, from.trouble)
+			return nil, diffSide{}, exit.Failed("save the readable part with `skiff snapshot save FILE --data-dir DIR`, and compare that file", "%s: %v", path, from.trouble)
 		}
 		return from.image, sideOfDiff(path, from.image), nil
 	}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // inspected is what inspect prints.
@@ -90,7 +90,7 @@ is a checksum of the metadata.`,
 func inspectFile(path string, top int, stderr io.Writer) (*fsm.SnapshotInfo, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, config.Failed("pass a file written by `skiff snapshot save`", "%v", err)
+		return nil, exit.Failed("pass a file written by `skiff snapshot save`", "%v", err)
 	}
 	defer f.Close()
 	info, err := fsm.InspectSnapshot(bufio.NewReaderSize(io.TeeReader(f, newProgress(stderr, "read")), 1<<16), top)

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
@@ -119,16 +119,16 @@ func (r *restoring) note(line string) { fmt.Fprintln(r.stderr, line) }
 
 // restoreError adds an exit code and a next step to a failed restore.
 func restoreError(err error) error {
-	var refused *bootstrap.RefusedError
+	var refused *exit.Error
 	switch {
 	case errors.As(err, &refused):
-		return &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
+		return refused
 	case errors.Is(err, bootstrap.ErrVoters):
-		return &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
+		return &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
 	case errors.Is(err, bootstrap.ErrRestoration):
-		return &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "nothing was changed; see `skiff snapshot restore --help` for valid flag combinations", Err: err}
+		return &exit.Error{Code: exit.CodeUsage, Cause: err.Error(), Fix: "nothing was changed; see `skiff snapshot restore --help` for valid flag combinations", Err: err}
 	}
-	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("restore: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
+	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("restore: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
 }
 
 // restoreSide summarises the metadata before or after a restore.

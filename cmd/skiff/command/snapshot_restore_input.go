@@ -7,8 +7,8 @@ import (
 	"os"
 	"runtime/debug"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
@@ -23,7 +23,7 @@ const (
 func (r *restoring) load(path string) (*fsm.Image, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, config.Failed("pass a file written by `skiff snapshot save`; nothing was changed", "%v", err)
+		return nil, exit.Failed("pass a file written by `skiff snapshot save`; nothing was changed", "%v", err)
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.Size() > largeSnapshotBytes {
@@ -51,13 +51,13 @@ func (r *restoring) repair(path string, img *fsm.Image) (*fsm.Image, error) {
 	for i, name := range r.repairs {
 		rules[i] = fsm.RepairRule(name)
 		if rules[i].Text() == "" {
-			return nil, config.Usage("run the command without --repair to list the rules that this snapshot needs", "unknown repair rule %q", name)
+			return nil, exit.Usage("run the command without --repair to list the rules that this snapshot needs", "unknown repair rule %q", name)
 		}
 	}
 	repaired, err := fsm.Repair(img, rules...)
 	if err != nil {
 		r.list(plan)
-		return nil, config.Failed("pass --repair for every rule listed above", "%s: %v; nothing was changed", path, err)
+		return nil, exit.Failed("pass --repair for every rule listed above", "%s: %v; nothing was changed", path, err)
 	}
 	for _, s := range plan.Steps {
 		r.note(fmt.Sprintf("repaired with %s: %d objects: %s", s.Rule, s.Count, s.Rule.Text()))
@@ -70,13 +70,13 @@ func (r *restoring) suggestRepairs(path string, broken error, plan *fsm.RepairPl
 	r.list(plan)
 	cause := fmt.Sprintf("%s breaks an invariant: %v; nothing was changed", path, broken)
 	if plan.Left != nil {
-		return config.Failed("use another snapshot", "%s; no rule can repair %v", cause, plan.Left)
+		return exit.Failed("use another snapshot", "%s; no rule can repair %v", cause, plan.Left)
 	}
 	flags := ""
 	for _, s := range plan.Steps {
 		flags += " --repair " + string(s.Rule)
 	}
-	return config.Failed("use another snapshot, or accept the losses listed above and repeat the command with"+flags, "%s", cause)
+	return exit.Failed("use another snapshot, or accept the losses listed above and repeat the command with"+flags, "%s", cause)
 }
 
 // list prints the required repair rules, with example violations.
@@ -95,7 +95,7 @@ func (r *restoring) readWitnesses() ([]bootstrap.Witness, error) {
 	for _, path := range r.witnesses {
 		img, err := witnessImage(path)
 		if err != nil {
-			return nil, config.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", path, err)
+			return nil, exit.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", path, err)
 		}
 		w := bootstrap.WitnessOf(path, img)
 		r.note(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage.ID, w.NextOffset-1), w.Epoch))

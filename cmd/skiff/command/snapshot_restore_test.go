@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
@@ -30,18 +30,18 @@ func restoreOf(t *testing.T, path string, flags ...string) (code int, stderr str
 func TestRestoreRepairsOnlyOnRequest(t *testing.T) {
 	code, stderr := restoreOf(t, brokenSnapshot)
 	for _, words := range []string{"I7:", "rule forget-isr would change", "nothing was changed", "--repair forget-isr"} {
-		if code != config.ExitFailed || !strings.Contains(stderr, words) {
+		if code != exit.CodeFailed || !strings.Contains(stderr, words) {
 			t.Errorf("exit %d, want 1 and %q in:\n%s", code, words, stderr)
 		}
 	}
-	if code, stderr = restoreOf(t, brokenSnapshot, "--repair", "drop-topics"); code != config.ExitFailed || !strings.Contains(stderr, "do not suffice") {
+	if code, stderr = restoreOf(t, brokenSnapshot, "--repair", "drop-topics"); code != exit.CodeFailed || !strings.Contains(stderr, "do not suffice") {
 		t.Errorf("the wrong rule: exit %d:\n%s", code, stderr)
 	}
-	if code, stderr = restoreOf(t, brokenSnapshot, "--repair", "nonsense"); code != config.ExitUsage {
+	if code, stderr = restoreOf(t, brokenSnapshot, "--repair", "nonsense"); code != exit.CodeUsage {
 		t.Errorf("no rule: exit %d:\n%s", code, stderr)
 	}
 	code, stderr = restoreOf(t, brokenSnapshot, "--repair", "forget-isr")
-	if code != config.ExitFailed || !strings.Contains(stderr, "repaired with forget-isr") || !strings.Contains(stderr, "waiting for 1 of 1 nodes") {
+	if code != exit.CodeFailed || !strings.Contains(stderr, "repaired with forget-isr") || !strings.Contains(stderr, "waiting for 1 of 1 nodes") {
 		t.Errorf("the right rule: exit %d:\n%s", code, stderr)
 	}
 }
@@ -68,7 +68,7 @@ func TestRestoreValidatesTheFileFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 		code, stderr := restoreOf(t, path)
-		if code != config.ExitFailed || !strings.Contains(stderr, c.says) || strings.Contains(stderr, "waiting for") {
+		if code != exit.CodeFailed || !strings.Contains(stderr, c.says) || strings.Contains(stderr, "waiting for") {
 			t.Errorf("%s: exit %d:\n%s", name, code, stderr)
 		}
 	}
@@ -79,11 +79,11 @@ func TestRestoreRefusesContradictoryFlags(t *testing.T) {
 	for _, flags := range [][]string{
 		{"--replace", "--cluster-id", fsm.UUID{7}.String()}, {"--voters", "nonsense"}, {"--voters", "101@a:1,101@b:1"},
 	} {
-		if code, stderr := restoreOf(t, path, flags...); code != config.ExitUsage || strings.Contains(stderr, "waiting for") {
+		if code, stderr := restoreOf(t, path, flags...); code != exit.CodeUsage || strings.Contains(stderr, "waiting for") {
 			t.Errorf("%q: exit %d:\n%s", flags, code, stderr)
 		}
 	}
-	if code, stderr := restoreOf(t, path, "--witness", "nowhere"); code != config.ExitFailed || !strings.Contains(stderr, "witness nowhere") {
+	if code, stderr := restoreOf(t, path, "--witness", "nowhere"); code != exit.CodeFailed || !strings.Contains(stderr, "witness nowhere") {
 		t.Errorf("exit %d:\n%s", code, stderr)
 	}
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -85,10 +85,10 @@ pass --committed.`,
 
 func (s *saving) run(ctx context.Context, path string) error {
 	if s.from != "" && s.dataDir != "" {
-		return config.Usage("pass only one of them", "--from and --data-dir cannot be combined")
+		return exit.Usage("pass only one of them", "--from and --data-dir cannot be combined")
 	}
 	if s.committed && s.dataDir == "" {
-		return config.Usage("omit --committed: a running node sends only committed metadata", "--committed requires --data-dir")
+		return exit.Usage("omit --committed: a running node sends only committed metadata", "--committed requires --data-dir")
 	}
 	sink, err := createSnapshot(path, s.stdout, s.overwrite)
 	if err != nil {
@@ -107,8 +107,8 @@ func (s *saving) run(ctx context.Context, path string) error {
 		return err
 	}
 	if s.incomplete != nil {
-		return &config.ExitError{
-			Code: config.ExitFailed, Cause: fmt.Sprintf("saved %s, but it may lack recent changes: %v", path, s.incomplete),
+		return &exit.Error{
+			Code: exit.CodeFailed, Cause: fmt.Sprintf("saved %s, but it may lack recent changes: %v", path, s.incomplete),
 			Fix: "save from the disk of another node too, and compare with skiff snapshot diff", Err: s.incomplete,
 		}
 	}
@@ -126,7 +126,7 @@ func (s *saving) fill(ctx context.Context, sink *snapshotSink) (saved, error) {
 		return result, err
 	}
 	if err := sink.commit(); err != nil {
-		return result, config.Failed("repeat the command", "cannot finish writing the snapshot %s: %v", sink.path, err)
+		return result, exit.Failed("repeat the command", "cannot finish writing the snapshot %s: %v", sink.path, err)
 	}
 	return result, nil
 }
@@ -169,7 +169,7 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 	best := status.bestSource()
 	if best == nil {
 		c.Close()
-		return nil, "", config.Failed("choose a node with --from, or save from a stopped node's disk with --data-dir",
+		return nil, "", exit.Failed("choose a node with --from, or save from a stopped node's disk with --data-dir",
 			"no quorum node at %s can provide a snapshot: %s", strings.Join(controllers, ", "), status.troubles())
 	}
 	if !best.Active {
@@ -222,7 +222,7 @@ func saveError(source string, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		fix = "repeat the command with a longer --timeout; no file was written"
 	}
-	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("save from %s: %s", source, client.Reason(err)), Fix: fix, Err: err}
+	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("save from %s: %s", source, client.Reason(err)), Fix: fix, Err: err}
 }
 
 // offline saves a snapshot from a data directory. If only part of it is readable, it saves that part and sets
@@ -238,7 +238,7 @@ func (s *saving) offline(_ context.Context, sink *snapshotSink) (saved, error) {
 		img = from.committed
 	}
 	if err := fsm.WriteSnapshot(img, io.MultiWriter(sink, newProgress(s.stderr, "saved"))); err != nil {
-		return saved{}, config.Failed("free disk space, or save to another disk", "%v", err)
+		return saved{}, exit.Failed("free disk space, or save to another disk", "%v", err)
 	}
 	if from.trouble != nil {
 		s.incomplete = fmt.Errorf("the disk could not be read beyond metadata offset %d: %w", from.image.AppliedOffset(), from.trouble)

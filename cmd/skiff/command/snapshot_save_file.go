@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // standardOutput is the file name that selects stdout.
@@ -42,14 +42,14 @@ func createSnapshot(path string, stdout io.Writer, overwrite bool) (*snapshotSin
 		return nil, err
 	}
 	if _, err := os.Lstat(path); err == nil && !overwrite {
-		return nil, config.Usage("choose another name, or pass --overwrite", "%s already exists", path)
+		return nil, exit.Usage("choose another name, or pass --overwrite", "%s already exists", path)
 	}
 	temp := s.target + ".tmp"
 	if at, err := output.Target(temp); err != nil || at != temp {
-		return nil, config.Usage("move it away, or choose another name", "cannot use %s as the temporary file: it exists and is not a regular file", temp)
+		return nil, exit.Usage("move it away, or choose another name", "cannot use %s as the temporary file: it exists and is not a regular file", temp)
 	}
 	if s.temp, err = os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, snapshotPerm); err != nil {
-		return nil, config.Failed("check that the directory exists and that this user may write to it", "create the snapshot: %v", err)
+		return nil, exit.Failed("check that the directory exists and that this user may write to it", "create the snapshot: %v", err)
 	}
 	s.out = s.temp
 	return s, nil

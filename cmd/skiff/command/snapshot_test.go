@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // golden reads one of package fsm's golden snapshots.
@@ -65,7 +65,7 @@ func TestSaveReplacesFilesOnly(t *testing.T) {
 	}
 	write(t, "file", []byte("old"))
 	for _, name := range []string{"pipe", "sub", "to-pipe", "new", "/dev/full"} {
-		if code, _, stderr := skiff(t, "snapshot", "save", name, "--overwrite", "--controllers", "127.0.0.1:1"); code != config.ExitUsage {
+		if code, _, stderr := skiff(t, "snapshot", "save", name, "--overwrite", "--controllers", "127.0.0.1:1"); code != exit.CodeUsage {
 			t.Errorf("%s: exit %d: %s", name, code, stderr)
 		}
 	}
@@ -97,7 +97,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	cases := 0
 	check := func() {
 		code, stdout, stderr := skiff(t, append([]string{"snapshot", "verify"}, files...)...)
-		if code != config.ExitFailed || strings.Count(stdout, "at byte ") != len(files) || !strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are invalid", len(files))) {
+		if code != exit.CodeFailed || strings.Count(stdout, "at byte ") != len(files) || !strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are invalid", len(files))) {
 			t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 		}
 		cases, files = cases+len(files), nil

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // objectUsage is the space that one object uses in a snapshot.
@@ -29,7 +29,7 @@ file is read and verified.`,
 		Args:    oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 || limit > 100_000 {
-				return config.Usage("use a number from 1 to 100000", "--limit %d is out of range", limit)
+				return exit.Usage("use a number from 1 to 100000", "--limit %d is out of range", limit)
 			}
 			info, err := inspectFile(args[0], limit, cmd.ErrOrStderr())
 			if err != nil {

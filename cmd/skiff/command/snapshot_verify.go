@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // verified is one file in the output of verify.
@@ -52,10 +52,10 @@ position.`,
 				return err
 			}
 			if unread > 0 && unread == bad {
-				return config.Failed("pass files written by `skiff snapshot save`", "%d of %d files could not be read", unread, len(args))
+				return exit.Failed("pass files written by `skiff snapshot save`", "%d of %d files could not be read", unread, len(args))
 			}
 			if bad > 0 {
-				return config.Failed("use another snapshot, or create one with `skiff snapshot save`", "%d of %d snapshots are invalid", bad, len(args))
+				return exit.Failed("use another snapshot, or create one with `skiff snapshot save`", "%d of %d snapshots are invalid", bad, len(args))
 			}
 			return nil
 		},
@@ -106,7 +106,7 @@ func (c *countingReader) Read(p []byte) (int, error) {
 func readSnapshotFile(path string, passed io.Writer) (*fsm.Image, error) {
 	img, _, err := readCounted(path, passed)
 	if os.IsNotExist(err) || os.IsPermission(err) {
-		return nil, config.Failed("pass a file written by `skiff snapshot save`", "%v", err)
+		return nil, exit.Failed("pass a file written by `skiff snapshot save`", "%v", err)
 	}
 	if err != nil {
 		return nil, badSnapshot(path, err)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -55,7 +55,7 @@ func (f *finder) tokenCreate() *cobra.Command {
 func principalsOrUsage(principals ...string) error {
 	for _, p := range principals {
 		if kind, name, ok := strings.Cut(p, ":"); !ok || kind == "" || name == "" {
-			return config.Usage("use TYPE:NAME, for example User:alice", "invalid principal %q", p)
+			return exit.Usage("use TYPE:NAME, for example User:alice", "invalid principal %q", p)
 		}
 	}
 	return nil

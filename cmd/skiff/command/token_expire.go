@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -17,7 +17,7 @@ func (f *finder) tokenExpire() *cobra.Command {
 		Use: "expire ID", Short: "Expire a delegation token, now or after a delay", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if in < 0 {
-				return config.Usage("omit --in to expire the token now", "--in %s is negative", in)
+				return exit.Usage("omit --in to expire the token now", "--in %s is negative", in)
 			}
 			period := in.Milliseconds()
 			if period == 0 {

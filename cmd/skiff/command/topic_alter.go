@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -33,7 +33,7 @@ func (f *finder) topicAlter() *cobra.Command {
 			}
 			changes = append(changes, less...)
 			if partitions == 0 && len(changes) == 0 {
-				return config.Usage(cmd.CommandPath()+" --help", "nothing to change: pass --partitions, --config or --delete-config")
+				return exit.Usage(cmd.CommandPath()+" --help", "nothing to change: pass --partitions, --config or --delete-config")
 			}
 			topic := configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, name: args[0]}
 			if err := f.checkUnset(cmd, topic, removed); err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -39,7 +39,7 @@ func (f *finder) topicCreate() *cobra.Command {
 				return err
 			}
 			if limit := controller.DefaultLimits().MaxPartitionsPerRequest; int64(partitions) > limit {
-				return config.Usage(fmt.Sprintf("create the topic with fewer partitions, then add more with `skiff topic alter %s --partitions N`, at most %d at a time", names[0], limit),
+				return exit.Usage(fmt.Sprintf("create the topic with fewer partitions, then add more with `skiff topic alter %s --partitions N`, at most %d at a time", names[0], limit),
 					"--partitions %d: one request can create at most %d", partitions, limit)
 			}
 			if dryRun {
@@ -82,10 +82,10 @@ func parseSettings(settings []string) (map[string]*string, error) {
 	for _, s := range settings {
 		key, value, found := strings.Cut(s, "=")
 		if !found || key == "" {
-			return nil, config.Usage("write --config key=value", "--config %q is not key=value", s)
+			return nil, exit.Usage("write --config key=value", "--config %q is not key=value", s)
 		}
 		if _, twice := configs[key]; twice {
-			return nil, config.Usage("set each key once", "--config %s is given twice", key)
+			return nil, exit.Usage("set each key once", "--config %s is given twice", key)
 		}
 		configs[key] = &value
 	}

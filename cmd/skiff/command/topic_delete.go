@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -63,7 +63,7 @@ func confirm(cmd *cobra.Command, question string) error {
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question)
 	resp, err := bufio.NewReader(io.LimitReader(os.Stdin, 1024)).ReadString('\n')
 	if err != nil || !strings.HasPrefix(strings.ToLower(strings.TrimSpace(resp)), "y") {
-		return config.Failed("answer y, or use --yes", "not confirmed")
+		return exit.Failed("answer y, or use --yes", "not confirmed")
 	}
 	return nil
 }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -89,7 +89,7 @@ Use --id if the name is unknown, or if several deleted topics had the same name.
 // parseArgs validates the combination of arguments and flags.
 func (u *undeleting) parseArgs(cmd *cobra.Command, args []string) error {
 	wrong := func(format string, args ...any) error {
-		return config.Usage(cmd.CommandPath()+" --help", format, args...)
+		return exit.Usage(cmd.CommandPath()+" --help", format, args...)
 	}
 	switch {
 	case len(args) > 1:
@@ -156,7 +156,7 @@ func (u *undeleting) undelete(ctx context.Context, cmd *cobra.Command, c *client
 	if u.id != "" {
 		id, err := fsm.ParseUUID(u.id)
 		if err != nil {
-			return config.Usage("skiff topic undelete --list", "invalid topic id %q: %v", u.id, err)
+			return exit.Usage("skiff topic undelete --list", "invalid topic id %q: %v", u.id, err)
 		}
 		req.TopicId = id.Bytes()
 	}
@@ -165,7 +165,7 @@ func (u *undeleting) undelete(ctx context.Context, cmd *cobra.Command, c *client
 		return quorumError("undelete", err)
 	}
 	if refused := resp.GetError(); refused != nil {
-		return config.Failed("skiff topic undelete --list", "undelete: %s", refused.GetMessage())
+		return exit.Failed("skiff topic undelete --list", "undelete: %s", refused.GetMessage())
 	}
 	value := undeleted{
 		ID: rawIDText(resp.GetTopicId()), Name: resp.GetName(), Partitions: resp.GetNumPartitions(), DryRun: u.dryRun,

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
@@ -34,7 +34,7 @@ to shift all ports.`,
 			defer stop()
 			executable, err := os.Executable()
 			if err != nil {
-				return config.Failed("", "cannot find the path of this binary: %v", err)
+				return exit.Failed("", "cannot find the path of this binary: %v", err)
 			}
 			o.Executable = executable
 			o.Init = func(ctx context.Context, nodes []localcluster.Spec) error {
@@ -42,7 +42,7 @@ to shift all ports.`,
 			}
 			o.Stdout, o.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			if o.Data == "" {
-				return config.Usage("write --data DIRECTORY", "--data is empty")
+				return exit.Usage("write --data DIRECTORY", "--data is empty")
 			}
 			for _, n := range []struct {
 				name  string
@@ -53,7 +53,7 @@ to shift all ports.`,
 				case !cmd.Flags().Changed(n.name):
 					*n.value = localcluster.Unset
 				case *n.value < n.least:
-					return config.Usage(cmd.CommandPath()+" --help", "--%s is %d, and must be at least %d", n.name, *n.value, n.least)
+					return exit.Usage(cmd.CommandPath()+" --help", "--%s is %d, and must be at least %d", n.name, *n.value, n.least)
 				}
 			}
 			return localcluster.Run(ctx, abort, o)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -21,7 +21,7 @@ func (f *finder) userDelete(mechanism mechanismFlag) *cobra.Command {
 				}
 				out, err := alterScram(ctx, c, requests, dryRun)
 				if err == nil && len(out.items) == 0 {
-					err = config.Failed("`skiff user list` shows the existing credentials", "user %q has no such credential", args[0])
+					err = exit.Failed("`skiff user list` shows the existing credentials", "user %q has no such credential", args[0])
 				}
 				return out, err
 			})

@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -44,7 +44,7 @@ func (f *finder) userList() *cobra.Command {
 			}
 			for _, name := range args {
 				if !slices.ContainsFunc(list, func(l listedScram) bool { return l.User == name }) {
-					return config.Failed("`skiff user list` shows all users", "user %q has no credential", name)
+					return exit.Failed("`skiff user list` shows all users", "user %q has no credential", name)
 				}
 			}
 			return nil

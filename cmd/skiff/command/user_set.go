@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -35,7 +35,7 @@ func upsertion(user string, m fsm.ScramMechanism, iterations int32, password str
 		salted, err = pbkdf2.Key(sha512.New, password, salt, int(iterations), sha512.Size)
 	}
 	if err != nil {
-		return nil, config.Failed("", "salt the password: %v", err)
+		return nil, exit.Failed("", "salt the password: %v", err)
 	}
 	return &controllerv1.ScramUpsertion{Name: user, Mechanism: int32(m), Iterations: iterations, Salt: salt, SaltedPassword: salted}, nil
 }
@@ -56,10 +56,10 @@ func passwordRequests(user string, mechanism mechanismFlag, iterations int32, pa
 func readPassword(r io.Reader) (string, error) {
 	line, err := bufio.NewReader(io.LimitReader(r, passwordBytesMax)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
-		return "", config.Failed("", "read the password: %v", err)
+		return "", exit.Failed("", "read the password: %v", err)
 	}
 	if line = strings.TrimRight(line, "\r\n"); line == "" {
-		return "", config.Usage("printf %s \"$PASSWORD\" | skiff user set USER", "there is no password on the standard input")
+		return "", exit.Usage("printf %s \"$PASSWORD\" | skiff user set USER", "there is no password on the standard input")
 	}
 	return line, nil
 }
@@ -75,7 +75,7 @@ func (f *finder) userSet(mechanism mechanismFlag) *cobra.Command {
 				return err
 			}
 			if iterations < 1 || iterations > 1<<20 { // the controller checks the exact range; this only bounds the hashing time
-				return config.Usage("use a value from 4096 to 16384", "--iterations %d is out of range", iterations)
+				return exit.Usage("use a value from 4096 to 16384", "--iterations %d is out of range", iterations)
 			}
 			warnOfUserPrefix(cmd.ErrOrStderr(), args[0])
 			requests, err := passwordRequests(args[0], mechanism, iterations, password)

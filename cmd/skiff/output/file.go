@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // linksMax bounds a chain of symbolic links, as Linux does.
@@ -21,20 +21,20 @@ func Target(path string) (string, error) {
 		case os.IsNotExist(err):
 			return at, nil
 		case err != nil:
-			return "", config.Failed("choose another file name", "%v", err)
+			return "", exit.Failed("choose another file name", "%v", err)
 		case info.Mode().IsRegular():
 			return at, nil
 		case info.Mode()&fs.ModeSymlink == 0:
-			return "", config.Usage("choose a regular file or a new name", "%s is not a regular file (%s)", path, info.Mode())
+			return "", exit.Usage("choose a regular file or a new name", "%s is not a regular file (%s)", path, info.Mode())
 		}
 		link, err := os.Readlink(at)
 		if err != nil {
-			return "", config.Failed("choose another file name", "%v", err)
+			return "", exit.Failed("choose another file name", "%v", err)
 		}
 		if !filepath.IsAbs(link) {
 			link = filepath.Dir(at) + string(filepath.Separator) + link // not filepath.Join, which resolves ".." wrongly after a symbolic link
 		}
 		at = link
 	}
-	return "", config.Usage("choose another file name", "%s: too many levels of symbolic links", path)
+	return "", exit.Usage("choose another file name", "%s: too many levels of symbolic links", path)
 }

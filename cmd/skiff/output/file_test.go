@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 func TestOnlyRegularFilesAreReplaced(t *testing.T) {
@@ -35,7 +35,7 @@ func TestOnlyRegularFilesAreReplaced(t *testing.T) {
 	} {
 		got, err := Target(in(path))
 		if want == "" {
-			if config.ExitCode(err) != config.ExitUsage {
+			if exit.CodeOf(err) != exit.CodeUsage {
 				t.Errorf("%s: %q, %v", path, got, err)
 			}
 			continue
@@ -44,7 +44,7 @@ func TestOnlyRegularFilesAreReplaced(t *testing.T) {
 			t.Errorf("%s: %q, %v, want %q", path, got, err, want)
 		}
 	}
-	if _, err := Target("/dev/full"); config.ExitCode(err) != config.ExitUsage {
+	if _, err := Target("/dev/full"); exit.CodeOf(err) != exit.CodeUsage {
 		t.Errorf("a device: %v", err)
 	}
 }

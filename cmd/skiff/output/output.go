@@ -13,6 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Format is the value of the --output flag.
@@ -75,7 +76,7 @@ func Print(w io.Writer, f Format, value any, table Rows) error {
 		err = table.write(w)
 	}
 	if err != nil {
-		return config.Failed("", "print: %v", err)
+		return exit.Failed("", "print: %v", err)
 	}
 	return nil
 }
