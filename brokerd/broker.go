@@ -27,7 +27,6 @@ import (
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/internal/privatefiles"
 	"github.com/skiffmq/skiff/internal/wire"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -141,10 +140,10 @@ func Open(cfg Config) (_ *Broker, err error) {
 // restrictFiles removes the permissions that older versions gave to other users.
 func (b *Broker) restrictFiles() {
 	for _, d := range b.directories.online() {
-		privatefiles.Correct(b.logger, d.path, metaFile, lockFile, cleanFile, bootFile, "high-watermarks", stray.PartitionsDir, stray.Dir, stray.AgesFile, MetadataName+"*", "*.tmp")
+		disk.MakePrivate(b.logger, d.path, metaFile, lockFile, cleanFile, bootFile, "high-watermarks", stray.PartitionsDir, stray.Dir, stray.AgesFile, MetadataName+"*", "*.tmp")
 	}
 	if _, err := os.Stat(b.cfg.MetadataDir); err == nil {
-		privatefiles.Correct(b.logger, b.cfg.MetadataDir, "*.image", "*.log", knownFile, "*.tmp")
+		disk.MakePrivate(b.logger, b.cfg.MetadataDir, "*.image", "*.log", knownFile, "*.tmp")
 	}
 }
 

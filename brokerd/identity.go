@@ -14,7 +14,6 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/internal/privatefiles"
 )
 
 // The identity file and the clean-stop marker of a log directory (docs/internals/formats/broker-meta.md).
@@ -47,7 +46,7 @@ type meta struct {
 // openMeta reads the identity of dir. For an empty directory it creates one and sets fresh.
 func openMeta(dir string, nodeID int32) (m *meta, fresh bool, err error) {
 	if err := disk.MkdirAll(dir); err != nil {
-		return nil, false, exit.Refused(privatefiles.MakeWritableHint()+"; or set log.dirs", "cannot create the data directory %s: %w", dir, err)
+		return nil, false, exit.Refused(disk.MakeWritableHint()+"; or set log.dirs", "cannot create the data directory %s: %w", dir, err)
 	}
 	m, err = readMeta(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -152,7 +151,7 @@ func (m *meta) save() error {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
 	if err := disk.WriteSealed(m.path, metaMagic, m.format(), append(payload, '\n')); err != nil {
-		return exit.Refused(privatefiles.MakeWritableHint(), "cannot write %s: %w", m.path, err)
+		return exit.Refused(disk.MakeWritableHint(), "cannot write %s: %w", m.path, err)
 	}
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/internal/privatefiles"
 )
 
 // lockFile keeps two brokers from writing to the same directory. The controller cannot prevent that: it sees the same
@@ -20,7 +20,7 @@ func lockDirectory(dir string) (*os.File, error) {
 	path := filepath.Join(dir, lockFile)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, exit.Refused(privatefiles.MakeWritableHint(), "cannot lock the data directory: %w", err)
+		return nil, exit.Refused(disk.MakeWritableHint(), "cannot lock the data directory: %w", err)
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {

@@ -1,4 +1,5 @@
-// Package disk writes small files atomically, for example a node's identity. Package fsm does not import it.
+// Package disk has the operations on files that all nodes need: atomic writes, checksums, locks and private
+// permissions. Package fsm does not import it.
 //
 // A file is written under a temporary name, synced and renamed, and then its directory is synced. After a crash, the
 // file has either its old or its new content. Concurrent writes to the same path are not safe.

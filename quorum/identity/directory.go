@@ -14,7 +14,6 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/internal/privatefiles"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -59,7 +58,7 @@ func Open(cfg Config) (*Directory, error) {
 		MetaFile, keyFile, planFile, propertiesFile, supersededFile, secondQuorumFile, rejoinFile, raftstore.LockFile, raftstore.DirName,
 		stagedPrefix + "*", oldStorePrefix + "*", reportPath("", "*"), "aside-*", "*.tmp",
 	}
-	privatefiles.Correct(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
+	disk.MakePrivate(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
 	d := &Directory{cfg: cfg, lock: lock}
 	if err := d.load(); err != nil {
 		_ = disk.Unlock(lock) // the load error matters more

@@ -23,7 +23,6 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/internal/privatefiles"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -42,7 +41,7 @@ func Command() *cobra.Command {
 	})
 	flags := config.AddFlags(cmd.Flags(), config.RoleBroker)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		privatefiles.Umask()
+		disk.SetPrivateUmask()
 		in, err := flags.Input()
 		if err != nil {
 			return err

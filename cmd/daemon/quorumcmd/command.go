@@ -18,9 +18,9 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/principal"
-	"github.com/skiffmq/skiff/internal/privatefiles"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -42,7 +42,7 @@ func Command() *cobra.Command {
 	})
 	flags := config.AddFlags(cmd.Flags(), config.RoleQuorum)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		privatefiles.Umask()
+		disk.SetPrivateUmask()
 		in, err := flags.Input()
 		if err != nil {
 			return err
@@ -194,7 +194,7 @@ func exitError(err error) error {
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
 		return exit.Failed("stop the other process, or use a different data directory", "%v", err)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: privatefiles.MakeWritableHint(), Err: err}
+		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: disk.MakeWritableHint(), Err: err}
 	case err == nil:
 		return nil
 	}

@@ -1,6 +1,4 @@
-// Package privatefiles makes the files of a process inaccessible to other users of the machine. The metadata contains
-// SCRAM keys, and partitions contain user data.
-package privatefiles
+package disk
 
 import (
 	"errors"
@@ -17,8 +15,9 @@ import (
 // otherUsers is the mask of the group and world permission bits.
 const otherUsers fs.FileMode = 0o077
 
-// Umask makes all files that the process creates from now on private, including files created by libraries.
-func Umask() { unix.Umask(int(otherUsers)) }
+// SetPrivateUmask makes all files that the process creates from now on private, including files created by libraries.
+// The metadata contains SCRAM keys, and partitions contain user data.
+func SetPrivateUmask() { unix.Umask(int(otherUsers)) }
 
 // MakeWritableHint returns the next step for an unwritable data directory. It names the uid, because in a container it
 // differs from the operator's.
@@ -26,10 +25,10 @@ func MakeWritableHint() string {
 	return fmt.Sprintf("make the data directory writable for uid %[1]d: run `chown -R %[1]d DIR`, and mount it read-write", os.Geteuid())
 }
 
-// Correct calls Restrict and logs the result. A failure is only a warning, because the volume may belong to another
+// MakePrivate calls restrictTree and logs the result. A failure is only a warning, because the volume may belong to another
 // user.
-func Correct(logger hclog.Logger, dir string, patterns ...string) {
-	changed, err := Restrict(dir, patterns...)
+func MakePrivate(logger hclog.Logger, dir string, patterns ...string) {
+	changed, err := restrictTree(dir, patterns...)
 	if changed > 0 {
 		logger.Info("files were readable by other users; made them private", "dir", dir, "changed", changed)
 	}
@@ -38,12 +37,12 @@ func Correct(logger hclog.Logger, dir string, patterns ...string) {
 	}
 }
 
-// Restrict recursively removes group and world permissions from the entries of dir that match a [path.Match] pattern.
+// restrictTree recursively removes group and world permissions from the entries of dir that match a [path.Match] pattern.
 // It changes dir itself only if all entries match, because another program may be using the others. It continues after
 // errors, and returns the number of changed entries and the first error.
 //
 // Subdirectories that are already private are skipped, so a second call is cheap.
-func Restrict(dir string, patterns ...string) (changed int, err error) {
+func restrictTree(dir string, patterns ...string) (changed int, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return 0, err
@@ -70,7 +69,7 @@ func Restrict(dir string, patterns ...string) (changed int, err error) {
 	return p.changed, nil
 }
 
-// walker holds the state of one Restrict call. os.Root confines it to the directory, even if an entry is replaced by a
+// walker holds the state of one restrictTree call. os.Root confines it to the directory, even if an entry is replaced by a
 // symbolic link during the walk.
 type walker struct {
 	root    *os.Root

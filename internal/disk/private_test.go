@@ -1,4 +1,4 @@
-package privatefiles
+package disk
 
 import (
 	"io/fs"
@@ -54,7 +54,7 @@ func TestRestrictFindsFilesOfOlderVersions(t *testing.T) {
 	}
 	root := tree(t, before)
 	for _, want := range []int{6, 0} {
-		if n, err := Restrict(root, "raft", "lock", "hist*", "missing"); n != want || err != nil {
+		if n, err := restrictTree(root, "raft", "lock", "hist*", "missing"); n != want || err != nil {
 			t.Errorf("changed %d, %v; want %d", n, err, want)
 		}
 		if got := modesOf(t, root, before); !maps.Equal(got, after) {
@@ -73,7 +73,7 @@ func TestRestrictLeavesFilesOfOthersAlone(t *testing.T) {
 	if err := os.Symlink("../postgres/file", filepath.Join(root, "raft/link")); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := Restrict(root, "raft"); n != 1 || err != nil {
+	if n, err := restrictTree(root, "raft"); n != 1 || err != nil {
 		t.Errorf("changed %d, %v", n, err)
 	}
 	if got := modesOf(t, root, others); !maps.Equal(got, others) {
