@@ -59,6 +59,7 @@ linters:
             - github.com/skiffmq/skiff/brokerd/partlog
             - golang.org/x/sys/unix # for syncfs(2), which package syscall lacks
             - github.com/skiffmq/skiff/brokerd/recordbatch
+            - github.com/skiffmq/skiff/internal/disk # for the header of small files; I/O goes through partlog.FS
             - github.com/skiffmq/skiff/internal/invariants
         groups:
           list-mode: strict

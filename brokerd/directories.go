@@ -268,3 +268,16 @@ func (b *Broker) fatal(f replica.DirectoryFailure) error {
 	}
 	return nil
 }
+
+// lockDirectory keeps two brokers from writing to the same directory. The controller cannot prevent that: it sees the
+// same directory id and treats the second process as a restart of the first.
+func lockDirectory(dir string) (*os.File, error) {
+	f, err := disk.Lock(filepath.Join(dir, disk.LockFile))
+	if open, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, exit.Refused(disk.MakeWritableHint(), "cannot lock the data directory: %w", open)
+	}
+	if errors.Is(err, disk.ErrLocked) {
+		return nil, exit.Refused("stop it, or set log.dirs to another directory", "another process uses %s", dir)
+	}
+	return f, err
+}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 	"github.com/skiffmq/skiff/quorum/raftstore"
@@ -67,7 +68,7 @@ func readStoppedNode(t *testing.T, kind raftstore.Kind) {
 	}
 	n := c.Nodes[0]
 	img := n.Image()
-	if _, err := raftstore.ReadDisk(n.Dir); !errors.Is(err, raftstore.ErrDirectoryInUse) {
+	if _, err := raftstore.ReadDisk(n.Dir); !errors.Is(err, disk.ErrLocked) {
 		t.Errorf("while the node runs: %v", err)
 	}
 	if err := c.Terminate(n); err != nil {

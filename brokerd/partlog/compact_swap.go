@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 const (
@@ -74,12 +76,12 @@ func readCleanedMark(fsys FS, dir string) (cleanedMark, error) {
 
 func decodeCleanedMark(body []byte) (cleanedMark, error) {
 	if len(body) != cleanedBodyBytes {
-		return cleanedMark{}, fmt.Errorf("%w: %d bytes, want %d", errDamaged, len(body), cleanedBodyBytes)
+		return cleanedMark{}, fmt.Errorf("%w: %d bytes, want %d", disk.ErrDamaged, len(body), cleanedBodyBytes)
 	}
 	be := binary.BigEndian
 	m := cleanedMark{int64(be.Uint64(body)), int64(be.Uint64(body[8:])), int64(be.Uint64(body[16:]))}
 	if m.upTo < 0 || m.base < 0 || m.end < m.base {
-		return cleanedMark{}, fmt.Errorf("%w: invalid offsets %+v", errDamaged, m)
+		return cleanedMark{}, fmt.Errorf("%w: invalid offsets %+v", disk.ErrDamaged, m)
 	}
 	return m, nil
 }
@@ -187,7 +189,7 @@ func (l *Log) resumeCleaning(names []string) ([]string, error) {
 	if slices.Contains(names, cleanedName) {
 		var err error
 		m, err = readCleanedMark(fsys, l.dir)
-		if err != nil && !errors.Is(err, errDamaged) {
+		if err != nil && !errors.Is(err, disk.ErrDamaged) {
 			return nil, err
 		}
 		if err != nil {

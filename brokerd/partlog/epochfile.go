@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 const (
@@ -24,14 +26,14 @@ func (h epochHistory) encode() []byte {
 
 func decodeEpochs(b []byte) (epochHistory, error) {
 	if len(b)%epochEntryBytes != 0 {
-		return nil, fmt.Errorf("%w: size %d is not a multiple of the entry size", errDamaged, len(b))
+		return nil, fmt.Errorf("%w: size %d is not a multiple of the entry size", disk.ErrDamaged, len(b))
 	}
 	history := make(epochHistory, 0, len(b)/epochEntryBytes)
 	for ; len(b) > 0; b = b[epochEntryBytes:] {
 		entry := epochEntry{int32(binary.BigEndian.Uint32(b)), int64(binary.BigEndian.Uint64(b[4:]))}
 		last, ok := history.latest()
 		if entry.epoch < 0 || entry.startOffset < 0 || ok && (entry.epoch <= last.epoch || entry.startOffset <= last.startOffset) {
-			return nil, fmt.Errorf("%w: epoch %d at offset %d cannot follow epoch %d at offset %d", errDamaged,
+			return nil, fmt.Errorf("%w: epoch %d at offset %d cannot follow epoch %d at offset %d", disk.ErrDamaged,
 				entry.epoch, entry.startOffset, last.epoch, last.startOffset)
 		}
 		history = append(history, entry)

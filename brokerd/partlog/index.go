@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 const (
@@ -125,13 +126,13 @@ func (x *index) encodeTimes(head indexHead) []byte {
 // decodeIndex decodes the bodies of the offset index and the time index, and checks that they match.
 func decodeIndex(offsets, times []byte) (*index, indexHead, error) {
 	if len(offsets) < indexHeadBytes || len(times) < indexHeadBytes || decodeIndexHead(offsets) != decodeIndexHead(times) {
-		return nil, indexHead{}, fmt.Errorf("%w: offset index and time index do not match", errDamaged)
+		return nil, indexHead{}, fmt.Errorf("%w: offset index and time index do not match", disk.ErrDamaged)
 	}
 	head := decodeIndexHead(offsets)
 	offsets, times = offsets[indexHeadBytes:], times[indexHeadBytes:]
 	n := len(offsets) / indexEntryBytes
 	if len(offsets) != n*indexEntryBytes || len(times) != n*timeIndexEntryBytes {
-		return nil, indexHead{}, fmt.Errorf("%w: offset index (%d bytes) and time index (%d bytes) have different entry counts", errDamaged, len(offsets), len(times))
+		return nil, indexHead{}, fmt.Errorf("%w: offset index (%d bytes) and time index (%d bytes) have different entry counts", disk.ErrDamaged, len(offsets), len(times))
 	}
 	entries := make([]indexEntry, n)
 	be := binary.BigEndian
@@ -144,7 +145,7 @@ func decodeIndex(offsets, times []byte) (*index, indexHead, error) {
 		sorted := i == 0 || entries[i].relative > entries[i-1].relative && entries[i].position > entries[i-1].position &&
 			entries[i].newestBefore >= entries[i-1].newestBefore
 		if !sorted || int64(entries[i].position) >= head.logBytes || be.Uint32(times[i*timeIndexEntryBytes+8:]) != entries[i].relative {
-			return nil, indexHead{}, fmt.Errorf("%w: entry %d is out of order", errDamaged, i)
+			return nil, indexHead{}, fmt.Errorf("%w: entry %d is out of order", disk.ErrDamaged, i)
 		}
 	}
 	return &index{entries: entries}, head, nil
@@ -216,7 +217,7 @@ func (f *indexFiles) seekOffset(relative int64) (position int64, err error) {
 	defer f.offsets.release()
 	var b [indexEntryBytes]byte
 	position = floorOffset(f.entries, func(i int) (uint32, uint32) {
-		if e := readFull(file, b[:], envelopeBytes+indexHeadBytes+int64(i)*indexEntryBytes); e != nil {
+		if e := readFull(file, b[:], disk.SealBytes+indexHeadBytes+int64(i)*indexEntryBytes); e != nil {
 			err = e
 		}
 		return binary.BigEndian.Uint32(b[:]), binary.BigEndian.Uint32(b[4:])
@@ -233,7 +234,7 @@ func (f *indexFiles) seekTime(ts int64) (relative int64, err error) {
 	defer f.times.release()
 	var b [timeIndexEntryBytes]byte
 	at := func(i int) (newestBefore, relative int64) {
-		if e := readFull(file, b[:], envelopeBytes+indexHeadBytes+int64(i)*timeIndexEntryBytes); e != nil {
+		if e := readFull(file, b[:], disk.SealBytes+indexHeadBytes+int64(i)*timeIndexEntryBytes); e != nil {
 			err = e
 		}
 		return int64(binary.BigEndian.Uint64(b[:])), int64(binary.BigEndian.Uint32(b[8:]))

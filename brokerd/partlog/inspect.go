@@ -3,6 +3,8 @@ package partlog
 import (
 	"errors"
 	"fmt"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // Summary describes a log that is not open.
@@ -53,14 +55,14 @@ func inspect(fsys FS, dir string) (Summary, error) {
 		s.SizeBytes += activeSize
 	}
 	m, err := readMeta(fsys, dir)
-	if isNotExist(err) || errors.Is(err, errDamaged) {
+	if isNotExist(err) || errors.Is(err, disk.ErrDamaged) {
 		return s, nil
 	}
 	if err != nil {
 		return s, err
 	}
 	epochs, err := readEpochs(fsys, dir)
-	if err != nil && !isNotExist(err) && !errors.Is(err, errDamaged) {
+	if err != nil && !isNotExist(err) && !errors.Is(err, disk.ErrDamaged) {
 		return s, err
 	}
 	s.TopicID, s.Partition, s.StartOffset, s.EndOffset = m.topicID, m.partition, m.start, max(m.recoveryPoint, m.start)

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"path/filepath"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 const (
@@ -50,7 +52,7 @@ func (m meta) encode() []byte {
 
 func decodeMeta(b []byte) (meta, error) {
 	if len(b) != metaBodyBytes {
-		return meta{}, fmt.Errorf("%w: %d bytes, want %d", errDamaged, len(b), metaBodyBytes)
+		return meta{}, fmt.Errorf("%w: %d bytes, want %d", disk.ErrDamaged, len(b), metaBodyBytes)
 	}
 	be := binary.BigEndian
 	m := meta{
@@ -64,7 +66,7 @@ func decodeMeta(b []byte) (meta, error) {
 		activeSize:    int64(be.Uint64(b[54:])),
 	}
 	if m.start < 0 || m.recoveryPoint < 0 || (m.clean && (m.end < m.start || m.activeBase > m.end || m.activeSize < 0)) {
-		return meta{}, fmt.Errorf("%w: invalid offsets %+v", errDamaged, m)
+		return meta{}, fmt.Errorf("%w: invalid offsets %+v", disk.ErrDamaged, m)
 	}
 	return m, nil
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
@@ -120,7 +121,7 @@ func (l *Log) readContents(names []string) (contents, error) {
 	switch {
 	case err == nil:
 		c.known = true
-	case errors.Is(err, errDamaged):
+	case errors.Is(err, disk.ErrDamaged):
 		l.recovered.repaired(metaName)
 	case !isNotExist(err):
 		return c, err
@@ -180,7 +181,7 @@ func (c contents) cleanlyClosed() bool {
 // openClean opens a cleanly closed log without verifying its batches.
 func (l *Log) openClean(c contents) error {
 	epochs, err := readEpochs(l.opts.FS, l.dir)
-	if errors.Is(err, errDamaged) || isNotExist(err) && c.meta.end > c.segments[0].base {
+	if errors.Is(err, disk.ErrDamaged) || isNotExist(err) && c.meta.end > c.segments[0].base {
 		// Rebuild the epoch history from the batches.
 		return l.recover(c)
 	}

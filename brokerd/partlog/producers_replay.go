@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // replay rebuilds the producer state at offset end from the newest usable snapshot and the batch headers after it.
@@ -53,7 +55,7 @@ func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 		if err == nil {
 			return ps, offset, nil
 		}
-		if !errors.Is(err, errDamaged) && !errors.Is(err, ErrUnsupportedVersion) && !isNotExist(err) {
+		if !errors.Is(err, disk.ErrDamaged) && !errors.Is(err, ErrUnsupportedVersion) && !isNotExist(err) {
 			return nil, 0, err
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 const (
@@ -59,20 +61,20 @@ func (l *Log) snapshotProducers(offset int64) {
 func decodeProducers(b []byte, offset int64, most int) (*producers, error) {
 	be := binary.BigEndian
 	if len(b) < snapshotHeadBytes || int64(be.Uint64(b)) != offset {
-		return nil, fmt.Errorf("%w: producer snapshot has no valid header for offset %d", errDamaged, offset)
+		return nil, fmt.Errorf("%w: producer snapshot has no valid header for offset %d", disk.ErrDamaged, offset)
 	}
 	ps := newProducers(most)
 	count := be.Uint32(b[8:])
 	b = b[snapshotHeadBytes:]
 	for range count {
 		if len(b) < producerHeadBytes {
-			return nil, fmt.Errorf("%w: truncated producer entry", errDamaged)
+			return nil, fmt.Errorf("%w: truncated producer entry", disk.ErrDamaged)
 		}
 		id, batches := int64(be.Uint64(b)), int(b[18])
 		p := &producer{epoch: int16(be.Uint16(b[8:])), lastSeenMs: int64(be.Uint64(b[10:]))}
 		b = b[producerHeadBytes:]
 		if batches > rememberedBatches || len(b) < batches*sentBatchBytes || id < 0 {
-			return nil, fmt.Errorf("%w: invalid entry for producer %d with %d batches", errDamaged, id, batches)
+			return nil, fmt.Errorf("%w: invalid entry for producer %d with %d batches", disk.ErrDamaged, id, batches)
 		}
 		for range batches {
 			p.remember(decodeSentBatch(b))
@@ -82,7 +84,7 @@ func decodeProducers(b []byte, offset int64, most int) (*producers, error) {
 		ps.byID[id] = p
 	}
 	if len(b) > 0 {
-		return nil, fmt.Errorf("%w: %d trailing bytes", errDamaged, len(b))
+		return nil, fmt.Errorf("%w: %d trailing bytes", disk.ErrDamaged, len(b))
 	}
 	return ps, nil
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // recovery is the state of recovering a log that was not closed cleanly.
@@ -63,10 +64,10 @@ func (l *Log) recover(c contents) error {
 func (r *recovery) begin() error {
 	l := r.log
 	epochs, err := readEpochs(l.opts.FS, l.dir)
-	if err != nil && !errors.Is(err, errDamaged) && !isNotExist(err) {
+	if err != nil && !errors.Is(err, disk.ErrDamaged) && !isNotExist(err) {
 		return err
 	}
-	if l.epochsSaved, l.epochsUnsaved = epochs, errors.Is(err, errDamaged); l.epochsUnsaved {
+	if l.epochsSaved, l.epochsUnsaved = epochs, errors.Is(err, disk.ErrDamaged); l.epochsUnsaved {
 		l.recovered.repaired(epochsName)
 	}
 	if len(r.segments) == 0 {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // seekOffset returns a position at or shortly before the batch that contains offset.
@@ -85,9 +87,9 @@ func (s *segment) readIndexFiles() (*index, indexHead, error) {
 	switch {
 	case err != nil:
 	case head.base != s.base || head.logBytes != s.size.Load():
-		err = errDamaged
+		err = disk.ErrDamaged
 	case x.legacyTimes && head.newest <= 0:
-		err = fmt.Errorf("%w: time index has no timestamps", errDamaged)
+		err = fmt.Errorf("%w: time index has no timestamps", disk.ErrDamaged)
 	}
 	return x, head, err
 }

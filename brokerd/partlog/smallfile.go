@@ -1,28 +1,21 @@
 package partlog
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"path/filepath"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// All files except the segments have this layout (sizes in bytes):
-//
-//	magic 4 | version 4 | body length 4 | CRC-32C 4 | body
-//
-// The checksum covers all other bytes. A file is written as NAME.tmp and renamed; see also writeFixedFile.
+// All files except the segments have the header of [disk.Seal]. A file is written as NAME.tmp and renamed; see also
+// writeFixedFile.
 const (
-	envelopeBytes = 16
 	// smallFileBytesMax bounds a file that is read whole.
 	smallFileBytesMax = 256 << 20
 	tmpSuffix         = ".tmp"
 )
-
-// errDamaged is returned for a small file that exists but is invalid. Callers rebuild the file.
-var errDamaged = errors.New("damaged")
 
 // envelopeVersion returns the current format version for a magic. Older versions can still be read.
 func envelopeVersion(magic string) uint32 {
@@ -33,42 +26,30 @@ func envelopeVersion(magic string) uint32 {
 }
 
 func sealEnvelope(magic string, body []byte) []byte {
-	be := binary.BigEndian
-	out := append(make([]byte, 0, envelopeBytes+len(body)), magic...)
-	out = be.AppendUint32(out, envelopeVersion(magic))
-	out = be.AppendUint32(out, uint32(len(body)))
-	out = be.AppendUint32(out, 0)
-	out = append(out, body...)
-	be.PutUint32(out[12:], envelopeChecksum(out))
-	return out
-}
-
-func envelopeChecksum(file []byte) uint32 {
-	sum := crc32.Update(0, castagnoli, file[:12])
-	return crc32.Update(sum, castagnoli, file[envelopeBytes:])
+	file, err := disk.Seal(magic, envelopeVersion(magic), body)
+	if err != nil {
+		panic(err) // the magics are constants, and no body comes near 4 GiB
+	}
+	return file
 }
 
 // openEnvelope verifies a file and returns its body. It checks the version after the checksum, so that a flipped bit in
 // the version counts as damage and not as a newer format.
 func openEnvelope(magic string, file []byte) ([]byte, error) {
-	be := binary.BigEndian
+	version, body, err := disk.Unseal(magic, file)
 	switch {
-	case len(file) < envelopeBytes:
-		return nil, fmt.Errorf("%w: file has only %d bytes", errDamaged, len(file))
-	case string(file[:4]) != magic:
-		return nil, fmt.Errorf("%w: magic %q, want %q", errDamaged, file[:4], magic)
-	case int64(be.Uint32(file[8:])) != int64(len(file)-envelopeBytes):
-		return nil, fmt.Errorf("%w: %d bytes of body, header says %d", errDamaged, len(file)-envelopeBytes, be.Uint32(file[8:]))
-	case envelopeChecksum(file) != be.Uint32(file[12:]):
-		return nil, fmt.Errorf("%w: checksum differs", errDamaged)
-	case be.Uint32(file[4:])-1 >= envelopeVersion(magic):
-		return nil, fmt.Errorf("%w: version %d, this build supports 1 to %d", ErrUnsupportedVersion, be.Uint32(file[4:]), envelopeVersion(magic))
+	case errors.Is(err, disk.ErrWrongMagic):
+		return nil, fmt.Errorf("%w: %w", disk.ErrDamaged, err)
+	case err != nil:
+		return nil, err
+	case version == 0 || version > envelopeVersion(magic):
+		return nil, fmt.Errorf("%w: version %d, this build supports 1 to %d", ErrUnsupportedVersion, version, envelopeVersion(magic))
 	}
-	return file[envelopeBytes:], nil
+	return body, nil
 }
 
-// readSmallFile verifies a file and returns its body. Callers check for fs.ErrNotExist, errDamaged and
-// ErrUnsupportedVersion.
+// readSmallFile verifies a file and returns its body. Callers check for fs.ErrNotExist, ErrUnsupportedVersion and
+// disk.ErrDamaged. They rebuild a damaged file.
 func readSmallFile(fsys FS, name, magic string) ([]byte, error) {
 	raw, err := readWhole(fsys, name)
 	if err != nil {
@@ -92,7 +73,7 @@ func readWhole(fsys FS, name string) (raw []byte, err error) {
 		return nil, err
 	}
 	if size > smallFileBytesMax {
-		return nil, fmt.Errorf("%s: %w: %d bytes, the limit is %d", name, errDamaged, size, smallFileBytesMax)
+		return nil, fmt.Errorf("%s: %w: %d bytes, the limit is %d", name, disk.ErrDamaged, size, smallFileBytesMax)
 	}
 	raw = make([]byte, size)
 	if n, err := f.ReadAt(raw, 0); err != nil && (n < len(raw) || !errors.Is(err, io.EOF)) {

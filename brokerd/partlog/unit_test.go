@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // TestEndOffsetForEpochIsKafkas goes through the cases of Kafka's
@@ -129,11 +130,11 @@ func TestSnapshotsReadBack(t *testing.T) {
 	if err != nil || !slices.Equal(again.encode(77), raw) {
 		t.Fatalf("it reads back otherwise: %v", err)
 	}
-	if _, err := decodeProducers(raw, 78, 100); !errors.Is(err, errDamaged) {
+	if _, err := decodeProducers(raw, 78, 100); !errors.Is(err, disk.ErrDamaged) {
 		t.Fatal("it is of another offset")
 	}
 	for n := range raw {
-		if _, err := decodeProducers(raw[:n], 77, 100); !errors.Is(err, errDamaged) {
+		if _, err := decodeProducers(raw[:n], 77, 100); !errors.Is(err, disk.ErrDamaged) {
 			t.Fatalf("%d of %d bytes: %v", n, len(raw), err)
 		}
 	}
@@ -157,13 +158,13 @@ func TestEnvelopeNoticesEveryFlippedBit(t *testing.T) {
 	}
 	for bit := range len(file) * 8 {
 		file[bit/8] ^= 1 << (bit % 8)
-		if _, err := openEnvelope("SKXX", file); !errors.Is(err, errDamaged) {
+		if _, err := openEnvelope("SKXX", file); !errors.Is(err, disk.ErrDamaged) {
 			t.Fatalf("bit %d: %v", bit, err)
 		}
 		file[bit/8] ^= 1 << (bit % 8)
 	}
 	for n := range file {
-		if _, err := openEnvelope("SKXX", file[:n]); !errors.Is(err, errDamaged) {
+		if _, err := openEnvelope("SKXX", file[:n]); !errors.Is(err, disk.ErrDamaged) {
 			t.Fatalf("%d bytes: %v", n, err)
 		}
 	}
@@ -194,7 +195,7 @@ func TestIndexFindsTheLastEntryBelow(t *testing.T) {
 	if err != nil || gotHead != head || !slices.Equal(again.entries, x.entries) {
 		t.Fatalf("it reads back otherwise: %v", err)
 	}
-	if _, _, err := decodeIndex(x.encodeOffsets(head), x.encodeTimes(indexHead{base: 1})); !errors.Is(err, errDamaged) {
+	if _, _, err := decodeIndex(x.encodeOffsets(head), x.encodeTimes(indexHead{base: 1})); !errors.Is(err, disk.ErrDamaged) {
 		t.Fatal("indexes of two segments were taken for one")
 	}
 }
@@ -206,7 +207,7 @@ func TestMetaReadsBack(t *testing.T) {
 		t.Fatalf("%+v %v", got, err)
 	}
 	m.activeBase = 41
-	if _, err := decodeMeta(m.encode()); !errors.Is(err, errDamaged) {
+	if _, err := decodeMeta(m.encode()); !errors.Is(err, disk.ErrDamaged) {
 		t.Fatal("a segment that begins behind the end")
 	}
 }

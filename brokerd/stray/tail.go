@@ -25,8 +25,6 @@ const (
 	tailFormat = 1
 	// tailHeaderBytes is the size of the header, which is padded with spaces. A topic name has at most 249 bytes.
 	tailHeaderBytes = 1024
-	// sealBytes is what disk.Seal adds to a payload.
-	sealBytes = 16
 
 	tailSuffix    = ".tail"
 	givenUpSuffix = ".given-up" + tailSuffix
@@ -74,7 +72,7 @@ func (t Tail) header() ([]byte, error) {
 		TopicID: t.ID.Topic.String(), Partition: t.ID.Partition, Topic: t.Topic, First: t.First, Last: t.Last,
 		LeaderEpoch: t.LeaderEpoch, GivenUp: t.GivenUp, SinceMs: t.Since.UnixMilli(),
 	})
-	padding := tailHeaderBytes - sealBytes - len(payload)
+	padding := tailHeaderBytes - disk.SealBytes - len(payload)
 	if err != nil || padding < 0 {
 		return nil, errors.Join(fmt.Errorf("cannot encode the header in %d bytes", tailHeaderBytes), err)
 	}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -79,17 +79,8 @@ func (s State) write(path string) error {
 
 // writeFile replaces a file atomically, so that readers never see a partial file.
 func writeFile(path string, data []byte) error {
-	temporary, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return exit.Failed("choose a writable directory", "%v", err)
-	}
-	_, err = temporary.Write(data)
-	err = errors.Join(err, temporary.Close())
-	if err == nil {
-		err = os.Rename(temporary.Name(), path)
-	}
-	if err != nil {
-		return exit.Failed("choose a writable directory", "write %s: %v", path, errors.Join(err, os.Remove(temporary.Name())))
+	if err := disk.WriteFileAtomic(path, data, 0o600); err != nil {
+		return exit.Failed("choose a writable directory", "write %s: %v", path, err)
 	}
 	return nil
 }

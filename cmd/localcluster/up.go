@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -64,7 +65,7 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, lock.release()) }()
+	defer func() { err = errors.Join(err, disk.Unlock(lock)) }()
 	state, wires, err := o.prepare(where)
 	if err != nil {
 		return err
@@ -99,7 +100,7 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 }
 
 // open creates and locks the cluster's directory.
-func (o *Options) open() (layout, *lock, error) {
+func (o *Options) open() (layout, *os.File, error) {
 	if o.ReadyFile != "" {
 		var err error
 		if o.ReadyFile, err = output.Target(o.ReadyFile); err != nil {

@@ -15,7 +15,7 @@ import (
 	"syscall"
 )
 
-// tempSuffix marks a file that is being written. If a crash leaves one behind, the next write overwrites it.
+// tempSuffix marks a file that is being written. If a crash leaves one behind, the next write replaces it.
 const tempSuffix = ".tmp"
 
 // WriteFileAtomic replaces the file at path with data. If it returns nil, the new content survives a power cut. If it
@@ -32,7 +32,12 @@ func WriteFileAtomic(path string, data []byte, perm fs.FileMode) error {
 }
 
 func writeSynced(path string, data []byte, perm fs.FileMode) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
+	const create = os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	f, err := os.OpenFile(path, create, perm)
+	// Do not reuse a leftover. It may be a link or have wider permissions, and data may be a private key.
+	if errors.Is(err, fs.ErrExist) && syscall.Unlink(path) == nil {
+		f, err = os.OpenFile(path, create, perm)
+	}
 	if err != nil {
 		return err
 	}

@@ -54,6 +54,17 @@ func TestWriteFileAtomicSurvivesALeftover(t *testing.T) {
 }
 
 // The failures are chosen so that they also occur when the test runs as root.
+func TestWriteFileAtomicDoesNotFollowALeftoverLink(t *testing.T) {
+	dir := t.TempDir()
+	path, other := filepath.Join(dir, "key"), filepath.Join(dir, "other")
+	if err := errors.Join(os.WriteFile(other, nil, 0o644), os.Symlink(other, path+tempSuffix), WriteFileAtomic(path, []byte("secret"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if got, leaked := mustRead(t, path), mustRead(t, other); string(got) != "secret" || len(leaked) > 0 {
+		t.Errorf("the file has %q and the link's target %q, want the secret only in the file", got, leaked)
+	}
+}
+
 func TestWriteFileAtomicKeepsTheOldOnFailure(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "meta")

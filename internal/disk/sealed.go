@@ -12,7 +12,8 @@ import (
 //	magic 4 bytes | version uint32 | length uint32 | crc32c uint32 of all other bytes | payload
 const (
 	magicBytes = 4
-	headBytes  = magicBytes + 4 + 4 + 4
+	// SealBytes is the size of the header.
+	SealBytes = magicBytes + 4 + 4 + 4
 	// sealedPerm makes the file unreadable for other users.
 	sealedPerm = 0o600
 )
@@ -42,7 +43,7 @@ func WriteSealed(path, magic string, version uint32, payload []byte) error {
 // ReadSealed reads a file written by WriteSealed with at most maxBytes of payload. The caller must reject versions that
 // it does not support. The error for a missing file is fs.ErrNotExist.
 func ReadSealed(path, magic string, maxBytes int64) (version uint32, payload []byte, err error) {
-	file, err := ReadFile(path, maxBytes+headBytes)
+	file, err := ReadFile(path, maxBytes+SealBytes)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -60,7 +61,7 @@ func Seal(magic string, version uint32, payload []byte) ([]byte, error) {
 	if int64(len(payload)) > int64(^uint32(0)) {
 		return nil, fmt.Errorf("%w: payload of %d bytes", ErrTooLarge, len(payload))
 	}
-	b := append(make([]byte, 0, headBytes+len(payload)), magic...)
+	b := append(make([]byte, 0, SealBytes+len(payload)), magic...)
 	b = binary.BigEndian.AppendUint32(b, version)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(payload)))
 	b = binary.BigEndian.AppendUint32(b, checksum(b, payload))
@@ -69,14 +70,14 @@ func Seal(magic string, version uint32, payload []byte) ([]byte, error) {
 
 // Unseal checks and removes the header that Seal added. The payload is a subslice of file.
 func Unseal(magic string, file []byte) (version uint32, payload []byte, err error) {
-	if len(file) < headBytes {
-		return 0, nil, fmt.Errorf("%w: only %d bytes, but the header needs %d", ErrDamaged, len(file), headBytes)
+	if len(file) < SealBytes {
+		return 0, nil, fmt.Errorf("%w: only %d bytes, but the header needs %d", ErrDamaged, len(file), SealBytes)
 	}
 	if string(file[:magicBytes]) != magic {
 		return 0, nil, fmt.Errorf("%w: it begins with %q, want %q", ErrWrongMagic, file[:magicBytes], magic)
 	}
-	head, payload := file[:headBytes-4], file[headBytes:]
-	want := binary.BigEndian.Uint32(file[headBytes-4:])
+	head, payload := file[:SealBytes-4], file[SealBytes:]
+	want := binary.BigEndian.Uint32(file[SealBytes-4:])
 	if got := checksum(head, payload); got != want {
 		return 0, nil, fmt.Errorf("%w: checksum is %08x, but the header says %08x", ErrDamaged, got, want)
 	}

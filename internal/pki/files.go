@@ -3,12 +3,13 @@ package pki
 import (
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"unicode/utf16"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // Names of the files in a [Directory].
@@ -84,36 +85,16 @@ type file struct {
 	data []byte
 }
 
-// write replaces files of a holder, in order. Only the owner can read them.
+// write replaces files of a holder, in order. Only the owner can read them. Each write is atomic, because running
+// nodes read the files at any time.
 func (d Directory) write(holder string, files ...file) error {
 	if err := os.MkdirAll(d.Path(holder, ""), 0o700); err != nil {
 		return err
 	}
-	dir, err := os.Open(d.Path(holder, ""))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
 	for _, f := range files {
-		if err := errors.Join(replaceFile(d.Path(holder, f.name), f.data), dir.Sync()); err != nil {
+		if err := disk.WriteFileAtomic(d.Path(holder, f.name), f.data, 0o600); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// replaceFile writes atomically, because running nodes read the files at any time.
-func replaceFile(path string, data []byte) error {
-	temporary, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return err
-	}
-	_, err = temporary.Write(data)
-	if err = errors.Join(err, temporary.Sync(), temporary.Close()); err == nil {
-		err = os.Rename(temporary.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(temporary.Name()))
 	}
 	return nil
 }

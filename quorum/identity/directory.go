@@ -50,12 +50,12 @@ func Open(cfg Config) (*Directory, error) {
 	if err := disk.MkdirAll(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
-	lock, err := raftstore.Lock(cfg.DataDir)
+	lock, err := disk.Lock(filepath.Join(cfg.DataDir, disk.LockFile))
 	if err != nil {
 		return nil, err
 	}
 	own := []string{
-		MetaFile, keyFile, planFile, propertiesFile, supersededFile, secondQuorumFile, rejoinFile, raftstore.LockFile, raftstore.DirName,
+		MetaFile, keyFile, planFile, propertiesFile, supersededFile, secondQuorumFile, rejoinFile, disk.LockFile, raftstore.DirName,
 		stagedPrefix + "*", oldStorePrefix + "*", reportPath("", "*"), "aside-*", "*.tmp",
 	}
 	disk.MakePrivate(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
@@ -270,7 +270,7 @@ func (d *Directory) StorePin() raftstore.Pin { return d.meta.Store }
 
 // WatchLock returns a watch on the lock file, which detects a deleted or unmounted directory.
 func (d *Directory) WatchLock() (disk.PathWatch, error) {
-	return disk.WatchPath(filepath.Join(d.cfg.DataDir, raftstore.LockFile))
+	return disk.WatchPath(filepath.Join(d.cfg.DataDir, disk.LockFile))
 }
 
 // Close unlocks the directory.

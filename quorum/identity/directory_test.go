@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
@@ -57,7 +58,7 @@ func TestDirectoryKeepsItsUUID(t *testing.T) {
 func TestDirectoryHasOneOwner(t *testing.T) {
 	dir := t.TempDir()
 	openIdentityIn(t, dir)
-	if _, err := Open(testConfig(dir)); !errors.Is(err, raftstore.ErrDirectoryInUse) {
+	if _, err := Open(testConfig(dir)); !errors.Is(err, disk.ErrLocked) {
 		t.Errorf("%v", err)
 	}
 }

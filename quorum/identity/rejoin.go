@@ -53,7 +53,7 @@ type RejoinPlan struct {
 	lock *os.File
 }
 
-// PlanRejoin inspects the directory of a stopped node, which may be damaged. It returns raftstore.ErrDirectoryInUse if
+// PlanRejoin inspects the directory of a stopped node, which may be damaged. It returns disk.ErrLocked if
 // the node is running.
 func PlanRejoin(dir string, now time.Time) (*RejoinPlan, error) {
 	names, err := listNames(dir)
@@ -66,7 +66,7 @@ func PlanRejoin(dir string, now time.Time) (*RejoinPlan, error) {
 		}
 	}
 	p := &RejoinPlan{dir: dir}
-	if p.lock, err = raftstore.Lock(dir); err != nil {
+	if p.lock, err = disk.Lock(filepath.Join(dir, disk.LockFile)); err != nil {
 		return nil, err
 	}
 	if err := p.inspect(now); err != nil {

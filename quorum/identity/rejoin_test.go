@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
@@ -101,7 +102,7 @@ func TestRejoinRefusesRunningNodesAndOtherDirectories(t *testing.T) {
 	running, other := t.TempDir(), t.TempDir()
 	openIdentityIn(t, running)
 	putFile(t, other, MetaFile, "of a broker")
-	for dir, want := range map[string]error{running: raftstore.ErrDirectoryInUse, other: ErrNotQuorumDirectory} {
+	for dir, want := range map[string]error{running: disk.ErrLocked, other: ErrNotQuorumDirectory} {
 		if _, err := PlanRejoin(dir, time.Now()); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}

@@ -5,11 +5,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -40,14 +42,15 @@ type DiskState struct {
 	diverged bool
 }
 
-// ReadDisk reads the metadata from a stopped node's data directory without modifying it. It returns ErrDirectoryInUse
+// ReadDisk reads the metadata from a stopped node's data directory without modifying it. It returns disk.ErrLocked
 // if the node is running. The node cannot start during the read.
 func ReadDisk(dir string) (*DiskState, error) {
-	unlock, err := lockShared(dir)
-	if err != nil {
+	lock, err := disk.LockShared(filepath.Join(dir, disk.LockFile))
+	if err == nil {
+		defer func() { _ = disk.Unlock(lock) }() // a failed unlock still closes the file
+	} else if !errors.Is(err, fs.ErrNotExist) { // a copied directory may have no lock file
 		return nil, err
 	}
-	defer unlock()
 	d, err := ReadOwnDisk(dir)
 	if err == nil && d.SnapshotTerm == SeedTerm {
 		return nil, fmt.Errorf("%s has no metadata: the node was still joining the quorum; use another node's directory", dir)

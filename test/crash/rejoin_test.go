@@ -15,6 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/skiff/command"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/test/crash"
@@ -72,7 +73,7 @@ func checkSetAside(dir, original string) error {
 		return errors.Join(fmt.Errorf("found %v, want one aside directory", aside), err)
 	}
 	return fs.WalkDir(os.DirFS(original), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || name == raftstore.LockFile {
+		if err != nil || entry.IsDir() || name == disk.LockFile {
 			return err
 		}
 		return checkSameFile(original, aside[0], name)

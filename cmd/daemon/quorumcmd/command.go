@@ -191,7 +191,7 @@ func exitError(err error) error {
 	switch {
 	case errors.As(err, &stop):
 		return stop
-	case errors.Is(err, raftstore.ErrDirectoryInUse):
+	case errors.Is(err, disk.ErrLocked):
 		return exit.Failed("stop the other process, or use a different data directory", "%v", err)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: disk.MakeWritableHint(), Err: err}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
@@ -49,7 +50,7 @@ func readDirectory(dir string) (*diskMetadata, error) {
 func readQuorumDirectory(dir string) (*diskMetadata, error) {
 	d, err := raftstore.ReadDisk(dir)
 	switch {
-	case errors.Is(err, raftstore.ErrDirectoryInUse):
+	case errors.Is(err, disk.ErrLocked):
 		return nil, &exit.Error{
 			Code: exit.CodeFailed, Cause: fmt.Sprintf("a running node is using %s: %v", dir, err), Err: err,
 			Fix: "save from the live node (skiff snapshot save FILE --from HOST:PORT), or stop it first",

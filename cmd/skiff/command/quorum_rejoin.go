@@ -14,11 +14,11 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/identity"
-	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // rejoinResult is what rejoin prints.
@@ -143,7 +143,7 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 
 // checkNodeOwner fails if another user runs the node in dir. That user could not read the files that this command writes.
 func checkNodeOwner(dir string) error {
-	info, err := os.Stat(filepath.Join(dir, raftstore.LockFile))
+	info, err := os.Stat(filepath.Join(dir, disk.LockFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -160,7 +160,7 @@ func checkNodeOwner(dir string) error {
 func rejoinError(err error) error {
 	var stop *exit.Error
 	switch {
-	case errors.Is(err, raftstore.ErrDirectoryInUse):
+	case errors.Is(err, disk.ErrLocked):
 		return exit.Failed("stop the node first", "%v", err)
 	case errors.Is(err, identity.ErrNotQuorumDirectory), errors.Is(err, fs.ErrNotExist):
 		return exit.Usage("pass the node's metadata.log.dir; for a new disk, start the node and run `skiff quorum replace ID`", "%v", err)
