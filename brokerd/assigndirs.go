@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -73,7 +74,7 @@ func (a *assigner) run(ctx context.Context) {
 			return
 		}
 		retry := assignRetryMin
-		for wait := assignDelay; pause(ctx, wait) && !a.sendAll(ctx); retry = min(2*retry, assignRetryMax) {
+		for wait := assignDelay; sleep.For(ctx, wait) && !a.sendAll(ctx); retry = min(2*retry, assignRetryMax) {
 			wait = retry
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -26,7 +27,7 @@ const (
 // reportHealth sends the health report to all quorum nodes until ctx is done (ADR 0087).
 func (b *Broker) reportHealth(ctx context.Context) {
 	var progress catchUp
-	for pause(ctx, healthInterval) {
+	for sleep.For(ctx, healthInterval) {
 		if img := b.metadata.Image(); img != nil {
 			progress.update(img, b.cfg.NodeID, b.replicas.Lag, time.Now())
 			h := b.health(img)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -105,12 +106,12 @@ func (r *reporter) run(ctx context.Context) {
 		}
 		wait := reportDelay
 		for pending := true; pending; {
-			if !pause(ctx, wait) {
+			if !sleep.For(ctx, wait) {
 				return
 			}
 			pending, wait = r.report(ctx)
 		}
-		if !pause(ctx, wait) {
+		if !sleep.For(ctx, wait) {
 			return
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -74,7 +75,7 @@ func (b *Broker) start(ctx context.Context) *running {
 // later join another cluster by accident.
 func (b *Broker) registration(ctx context.Context) (*controllerv1.RegisterRequest, error) {
 	for b.client.ClusterID() == "" {
-		if !pause(ctx, clusterIDPoll) {
+		if !sleep.For(ctx, clusterIDPoll) {
 			return nil, ctx.Err()
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -165,9 +166,9 @@ func (s *session) run(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			limited.WarnKind(client.CodeOf(err).String(), "heartbeat stream to the controller failed; reconnecting", "error", err)
 			if worked {
-				pause(ctx, sessionReopen)
+				sleep.For(ctx, sessionReopen)
 			} else {
-				pause(ctx, sessionRetry)
+				sleep.For(ctx, sessionRetry)
 			}
 		}
 	}
@@ -211,7 +212,7 @@ func (s *session) register(ctx context.Context) error {
 			said = reason
 			s.logger.Warn("registration failed; retrying", "error", err)
 		}
-		if !pause(ctx, registerRetry) {
+		if !sleep.For(ctx, registerRetry) {
 			return nil
 		}
 	}
@@ -446,17 +447,5 @@ func (d *heartbeatStream) goodbye(answers <-chan *controllerv1.SessionResponse, 
 	}
 	if err != nil {
 		d.s.logger.Debug("final heartbeat failed", "error", err)
-	}
-}
-
-// pause sleeps for d. It returns false if ctx is done first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

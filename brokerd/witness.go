@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -72,7 +73,7 @@ func (w *witness) position(img *fsm.Image) *quorumv1.BrokerPosition {
 // reportPositions sends the broker's position to all quorum nodes while it has no active controller. The first report
 // goes out at startup, because a restarted quorum waits for it (ADR 0075).
 func (b *Broker) reportPositions(ctx context.Context) {
-	for next := time.Now(); pause(ctx, time.Until(next)); {
+	for next := time.Now(); sleep.For(ctx, time.Until(next)); {
 		if wait := b.witness.untilDue(); wait > 0 {
 			next = time.Now().Add(wait)
 			continue

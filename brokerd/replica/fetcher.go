@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/internal/wire"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -137,7 +138,7 @@ func (f *fetcher) run(ctx context.Context) {
 	defer f.disconnect()
 	for ctx.Err() == nil {
 		if f.m.cfg.BrokerEpoch() < 0 {
-			pause(ctx, registrationPoll)
+			sleep.For(ctx, registrationPoll)
 			continue
 		}
 		f.awaitFlushes(ctx)
@@ -188,7 +189,7 @@ func (f *fetcher) backOff(ctx context.Context, err error) {
 		f.m.logger.Warn("cannot fetch from the leader", "leader", f.leader, "error", err)
 	}
 	f.backoff = min(max(2*f.backoff, fetchBackoffMin), fetchBackoffMax)
-	pause(ctx, f.backoff)
+	sleep.For(ctx, f.backoff)
 }
 
 // sleep waits until partitions are added, or until next if that is not zero.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // A leader is isolated if, for a session timeout, it has heard neither from the controller nor from any replica that
@@ -164,7 +165,7 @@ func (m *Manager) CutOff() bool { return m.contacts.all.Load() && !m.leaseValid(
 // watchIsolation calls checkIsolation until ctx is done.
 func (m *Manager) watchIsolation(ctx context.Context) {
 	for ctx.Err() == nil {
-		pause(ctx, isolationCheckInterval)
+		sleep.For(ctx, isolationCheckInterval)
 		isolated, connected := m.checkIsolation()
 		m.contacts.all.Store(isolated > 0 && connected == 0)
 		switch before := m.contacts.isolated.Swap(isolated); {

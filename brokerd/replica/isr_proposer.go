@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -63,22 +64,10 @@ func (o *proposer) run(ctx context.Context) {
 			return
 		}
 		for batch := o.nextBatch(); len(batch) > 0; batch = o.nextBatch() {
-			if !o.send(ctx, batch) && !pause(ctx, alterRetry) {
+			if !o.send(ctx, batch) && !sleep.For(ctx, alterRetry) {
 				return
 			}
 		}
-	}
-}
-
-// pause sleeps for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
@@ -69,10 +70,8 @@ func (c *Container) maybeInitialise(ctx context.Context, returning *quorumv1.Bro
 		options.KnownBrokers = append(options.KnownBrokers, returning)
 	}
 	for !c.tryInitialise(ctx, voters, options) {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, time.Second) {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

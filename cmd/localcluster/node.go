@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // Restart and stop policy for child processes.
@@ -194,10 +195,8 @@ func (n *node) pause() error {
 		if stopped, err := hasStopped(n.cmd.Process.Pid); stopped || err != nil {
 			return err
 		}
-		select {
-		case <-n.abort.Done():
+		if !sleep.For(n.abort, pollDelay(start)) {
 			return n.abort.Err()
-		case <-time.After(pollDelay(start)):
 		}
 	}
 	return exit.Failed("skiff node kill "+n.spec.Name, "%s did not pause within %v", n.spec.Name, stopGrace)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // Limits for requests to a node's admin server.
@@ -93,10 +94,8 @@ func poll(ctx context.Context, admin string, check func() error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pollDelay(start)) {
 			return fmt.Errorf("the node at %s is not ready: %w", admin, err)
-		case <-time.After(pollDelay(start)):
 		}
 	}
 }

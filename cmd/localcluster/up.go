@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // Unset marks a numeric option that the user did not set.
@@ -334,11 +335,9 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 		if waiting, reason = unready(ctx, waiting, reason, check); len(waiting) == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pollDelay(start)) {
 			fix := "read " + c.where.log(waiting[0].spec.Name) + "; to keep the nodes running for a repair, add --wait 1h, and run `skiff doctor` in another shell"
 			return exit.Failed(fix, "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
-		case <-time.After(pollDelay(start)):
 		}
 	}
 }

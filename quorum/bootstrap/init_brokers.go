@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -54,8 +55,8 @@ func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
 		if !f.opts.WatchForBrokers || uptime >= BrokerWatch {
 			return wiped
 		}
-		if err := pause(ctx, BrokerWatch-uptime); err != nil {
-			return err
+		if !sleep.For(ctx, BrokerWatch-uptime) {
+			return ctx.Err()
 		}
 	}
 }

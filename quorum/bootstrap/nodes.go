@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -112,9 +113,7 @@ func (n *nodes) awaitStatuses(ctx context.Context, addresses []string) ([]*quoru
 			n.opts.Progress(waiting)
 			reported = waiting
 		}
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, pollInterval) {
 			return nil, errors.Join(fmt.Errorf("%s", waiting), ctx.Err())
 		}
 	}

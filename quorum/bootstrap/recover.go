@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
@@ -133,8 +134,8 @@ func (f *recoverFlow) decide(ctx context.Context) error {
 			return err
 		}
 		f.opts.Progress(fmt.Sprintf("waiting up to %s for the unreachable nodes %s", unreachableWait, joinIDs(unreachable)))
-		if err := pause(ctx, unreachableWait-time.Since(f.began)); err != nil {
-			return err
+		if !sleep.For(ctx, unreachableWait-time.Since(f.began)) {
+			return ctx.Err()
 		}
 	}
 }

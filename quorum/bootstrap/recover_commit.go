@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -97,7 +98,7 @@ func (f *recoverFlow) prepareVoter(ctx context.Context, v Voter, req *quorumv1.P
 	defer cancel()
 	for {
 		resp, err := node.PrepareRecovery(ctx, req, grpc.WaitForReady(true))
-		if status.Code(err) != codes.Unavailable || pause(ctx, pollInterval) != nil {
+		if status.Code(err) != codes.Unavailable || !sleep.For(ctx, pollInterval) {
 			return resp.GetRefusal(), err
 		}
 	}

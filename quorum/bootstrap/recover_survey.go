@@ -12,6 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/recovery"
@@ -71,8 +72,8 @@ func (f *recoverFlow) collect(ctx context.Context) (*survey, error) {
 		if last || err == nil && len(f.report.Unknown.AbsentBrokers) == 0 {
 			return s, err
 		}
-		if stopped := pause(ctx, surveyInterval); stopped != nil {
-			return nil, errors.Join(err, stopped)
+		if !sleep.For(ctx, surveyInterval) {
+			return nil, errors.Join(err, ctx.Err())
 		}
 	}
 }

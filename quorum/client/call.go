@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -133,9 +134,7 @@ func (c *Client) cancelOnFailover(parent context.Context, addr string) (ctx cont
 				cancel(errMoved)
 				return
 			}
-			select {
-			case <-time.After(wait):
-			case <-ctx.Done():
+			if !sleep.For(ctx, wait) {
 				return
 			}
 		}

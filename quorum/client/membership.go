@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -42,10 +43,7 @@ func (c *Client) AwaitQuorumChange(ctx context.Context, nodeID int32, accepted *
 			}
 			reported = waiting
 		}
-		select {
-		case <-time.After(changePoll):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, changePoll)
 	}
 	return nil, &Error{
 		Code:    controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT,

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -25,10 +26,8 @@ func (f *Backfiller) CopyPrefix(ctx context.Context) {
 	f.prefixDeadline.Store(new(time.Now().Add(fillTimeout)))
 	var err error
 	for failures := 0; failures < prefixAttemptsMax; {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, f.cfg.Interval<<failures) {
 			return
-		case <-time.After(f.cfg.Interval << failures):
 		}
 		if len(f.cfg.Recorder.Log().Spans()) == 0 || f.cfg.Fault() != nil {
 			continue // there is no image to verify the entries against

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // Network is an in-memory network of named hosts. Links can be cut or delayed, and connections reset. Like TCP, it
@@ -236,25 +238,16 @@ func (l *link) pass(ctx context.Context) error {
 	for {
 		down, delay, changed := l.state()
 		if !down {
-			return sleep(ctx, delay)
+			if delay > 0 && !sleep.For(ctx, delay) {
+				return os.ErrDeadlineExceeded
+			}
+			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 			return os.ErrDeadlineExceeded
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return os.ErrDeadlineExceeded
 	}
 }
 

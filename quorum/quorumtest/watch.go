@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -86,10 +87,7 @@ func (w *watcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.follow(ctx, controllerv1.NewMetadataServiceClient(conn))
 		conn.ResetConnectBackoff()
-		select {
-		case <-time.After(watchPause):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, watchPause)
 	}
 }
 

@@ -27,6 +27,7 @@ var layers = []string{
 	"internal/connlimit",
 	"internal/freeport",
 	"internal/loglimit",
+	"internal/sleep",
 	"internal/disk",
 	"internal/exit",
 	"internal/principal",

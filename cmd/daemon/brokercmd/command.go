@@ -23,6 +23,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -121,10 +122,8 @@ func openWhenSpace(ctx context.Context, settings brokerd.Config) (*brokerd.Broke
 			return broker, err
 		}
 		settings.Logger.Warn("no space to set up the log directory; retrying until space is freed", "error", err)
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, retry) {
 			return nil, nil
-		case <-time.After(retry):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 const (
@@ -77,9 +78,7 @@ func (f *finder) awaitBroker(ctx context.Context, id int32) (*fsm.Image, error) 
 			obstacle = err.Error()
 			fmt.Fprintln(f.stderr, "waiting:", obstacle)
 		}
-		select {
-		case <-time.After(brokerWaitInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, brokerWaitInterval) {
 			return nil, &exit.Error{
 				Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("broker %d is not in sync after %s: %s", id, f.timeout, obstacle),
 				Fix: "do not restart another broker; run `skiff doctor` to find the cause",

@@ -16,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -131,14 +132,7 @@ func (q *quorumChange) awaitHistory(ctx context.Context, address string) {
 }
 
 // awaitNextPoll returns false if ctx is done first.
-func awaitNextPoll(ctx context.Context) bool {
-	select {
-	case <-time.After(nodePoll):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func awaitNextPoll(ctx context.Context) bool { return sleep.For(ctx, nodePoll) }
 
 func (q *quorumChange) verb() string {
 	return strings.ToLower(strings.TrimPrefix(q.req.GetChange().String(), "QUORUM_CHANGE_"))
