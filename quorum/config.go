@@ -127,8 +127,6 @@ type Config struct {
 	hint func()
 	// depth raises the number of entries in flight.
 	depth int
-	// reportOlderBuild makes the node report its status like an older build. Only tests set it.
-	reportOlderBuild bool
 	// feed overrides the feed's limits.
 	feed feed.Options
 	// backfillInterval is the time between checks for holes in the history.

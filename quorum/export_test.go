@@ -65,9 +65,6 @@ func (n *Node) TransferUnchecked(nodeID int32) error {
 // RaftBarrier commits the entry that precedes a rollback check.
 func (n *Node) RaftBarrier() error { return n.member.Load().raftBarrier() }
 
-// ReportOlderBuild makes a node report its status like a build that knows only digest version 0 and level 1.
-func ReportOlderBuild(cfg *Config) { cfg.reportOlderBuild = true }
-
 // Campaign starts an election without a pre-vote, as the target of a leadership transfer does.
 func (n *Node) Campaign() error { return newFastFailover(n.member.Load()).campaignOnce() }
 

@@ -1,7 +1,6 @@
 package quorum_test
 
 import (
-	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -10,10 +9,8 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
-	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
-	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -49,25 +46,6 @@ func awaitMetaVersion(c *quorumtest.Cluster, want uint32) {
 			version, _, err := disk.ReadSealed(filepath.Join(n.Dir, identity.MetaFile), "SKQM", 1<<20)
 			return err != nil || version != want
 		})
-	})
-}
-
-func TestInitChoosesALevelThatEveryVoterSupports(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := quorumtest.Start(t, 3, func(cfg *quorum.Config) {
-			if cfg.NodeID == 103 {
-				quorum.ReportOlderBuild(cfg)
-			}
-		})
-		var refused *exit.Error
-		if err := initAtLevel(t, c, fsm.Level2); !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, "node 103") {
-			t.Fatalf("init at level 2: %v, want a refusal that names node 103", err)
-		}
-		c.Init()
-		awaitMetaVersion(c, 1)
-		if got := c.Nodes[0].Image().Level(); got != fsm.Level1 {
-			t.Errorf("level %d, want 1", got)
-		}
 	})
 }
 

@@ -58,9 +58,6 @@ func (m *member) hintLeadership() {
 	if m.checkRollback() || !m.leadsIn(term) {
 		leading = false
 	}
-	if leading {
-		m.digestVersion.Store(int32(m.negotiateDigestVersion()))
-	}
 	m.loop.Leadership(leading, term)
 	m.registrar.wake.set()
 }

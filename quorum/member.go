@@ -69,8 +69,6 @@ type member struct {
 	hints atomic.Pointer[map[transport.PeerID]loggedAddress]
 	// transferDeadline is when the latest leadership transfer must be over; nil before the first.
 	transferDeadline atomic.Pointer[time.Time]
-	// digestVersion is the latest result of negotiateDigestVersion.
-	digestVersion atomic.Int32
 	// frozen wakes followLeadership when the image freezes.
 	frozen signal
 	// featuresChanged wakes storeLevel.
@@ -180,7 +178,6 @@ func (m *member) loopConfig() active.Config {
 		Registration:   m.registrar.own,
 		VerifyLeader:   m.verifyLeader,
 		Voters:         m.voterStates,
-		DigestVersion:  func() fsm.DigestVersion { return fsm.DigestVersion(m.digestVersion.Load()) },
 		SessionTimeout: m.cfg.SessionTimeout,
 		Dial:           m.dialBroker,
 		Logger:         m.logger.Named("active"),

@@ -1,34 +1,26 @@
 package quorum_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-func TestNewClusterUsesADigestThatEveryVoterCanRead(t *testing.T) {
-	for older, want := range map[bool]fsm.DigestVersion{false: fsm.NewestDigest, true: 0} {
-		t.Run(fmt.Sprintf("older voter %t", older), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
-					if older && cfg.NodeID == 103 {
-						quorum.ReportOlderBuild(cfg)
-						cfg.Multiplier = 20 // so that a newer node wins the election
-					}
-				})
-				if got := c.Active().Image().DigestVersion(); got != want {
-					t.Errorf("digest version %d, want %d", got, want)
-				}
-			})
-		})
-	}
+func TestNewClusterUsesTheNewestDigestWhileAVoterIsDown(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.Start(t, 3, nil)
+		c.Init()
+		c.Crash(c.Nodes[2])
+		c.Await("an active controller", func() bool { return c.Active() != nil })
+		if got := c.Active().Image().DigestVersion(); got != fsm.NewestDigest {
+			t.Errorf("digest version %d, want %d", got, fsm.NewestDigest)
+		}
+	})
 }
 
 func TestFeatureUpgradeNeedsEveryVoterRegistered(t *testing.T) {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -60,4 +62,16 @@ func awaitedBrokers(img *fsm.Image, reports []*quorumv1.BrokerPosition) []int32 
 		}
 	}
 	return ids
+}
+
+// logHasClaim reports whether the Raft log has a claim that is not applied yet, as it does after a restart. The first
+// command in a log is always a claim. An unreadable entry counts as one, which is the safe answer.
+func (m *member) logHasClaim() bool {
+	for index := m.snaps.index.Load() + 1; index <= m.raft.LastIndex(); index++ {
+		var entry raft.Log
+		if m.entries.GetLog(index, &entry) != nil || entry.Type == raft.LogCommand {
+			return true
+		}
+	}
+	return false
 }

@@ -159,9 +159,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	}
 	out.IncarnationId = n.incarnation.Bytes()
 	out.Build, out.TimeMs, out.NotRegistered = n.cfg.Build, time.Now().UnixMilli(), strings.ToValidUTF8(s.NotRegistered, "?")
-	if !n.cfg.reportOlderBuild {
-		out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
-	}
+	out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
 	n.describeTLS(out)
 	if v.state() == quorumv1.NodeState_NODE_STATE_UNFORMATTED {
 		out.Wiped = n.wipedDirectory() != ""

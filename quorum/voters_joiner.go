@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/internal/exit"
@@ -105,8 +104,6 @@ func (j *joiner) request(ctx context.Context, dryRun bool) error {
 	self := j.node.view.Load().self
 	resp, err := quorumv1.NewQuorumServiceClient(conn).Join(ctx, &quorumv1.JoinRequest{NodeId: self.NodeID, DirectoryId: self.Directory.Bytes(), DryRun: dryRun})
 	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return fmt.Errorf("the active controller at %s runs an older build: upgrade it first", address)
 	case err != nil:
 		return fmt.Errorf("%w: %s: %s", errNoController, address, status.Convert(err).Message())
 	case resp.GetRefusal() != "":

@@ -103,7 +103,7 @@ func encodeAtLevel(env *metadatav1.Envelope, level int32) ([]byte, error) {
 func (c *Core) claimEnvelope(now time.Time, img *fsm.Image, nonce fsm.UUID) *metadatav1.Envelope {
 	var digest fsm.DigestVersion
 	if img.ClaimOffset() < 0 {
-		digest = c.cfg.DigestVersion()
+		digest = fsm.NewestDigest // only the first claim of a lineage selects it (ADR 0040)
 	}
 	return &metadatav1.Envelope{
 		Format:    fsm.EnvelopeFormat,

@@ -92,8 +92,6 @@ type Config struct {
 	VerifyLeader func(ctx context.Context, term uint64) error
 	// Voters returns the Raft voters, for [controller.Env.Voters]. It may be nil.
 	Voters func() []controller.Voter
-	// DigestVersion returns the digest version for the first claim of a lineage. The default is [fsm.NewestDigest].
-	DigestVersion func() fsm.DigestVersion
 	// SessionTimeout is how long a broker can miss heartbeats before it is fenced (broker.session.timeout.ms).
 	SessionTimeout time.Duration
 	// BalanceInterval is the time between preferred leader elections. The default is 5 minutes, like Kafka's
@@ -130,9 +128,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.TokenCheckInterval <= 0 {
 		c.TokenCheckInterval = time.Hour
-	}
-	if c.DigestVersion == nil {
-		c.DigestVersion = func() fsm.DigestVersion { return fsm.NewestDigest }
 	}
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()

@@ -6,9 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -37,10 +34,7 @@ func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
 		var wiped error
 		for _, v := range f.voters {
 			node, err := f.nodes.inspect(ctx, v.Address, false)
-			switch {
-			case status.Code(err) == codes.Unimplemented:
-				return nil // an older build receives no reports
-			case err != nil:
+			if err != nil {
 				return fmt.Errorf("inspect node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
 			}
 			if err := refuseReports(v, node.GetBrokers()); err != nil {

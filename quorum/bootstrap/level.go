@@ -22,16 +22,16 @@ func (f *flow) setLevel(plan *quorumv1.Plan) error {
 	level := cmp.Or(required, fsm.NewestLevel)
 	for _, v := range f.voters {
 		newest := max(fsm.Level1, f.status[v.NodeID].GetNewestLevel())
-		if newest < required {
+		if least := max(fsm.Level2, required); newest < least {
 			return exit.Refused("upgrade that node first", "node %d at %s runs an older build: it supports %s up to %d, not %d",
-				v.NodeID, v.Address, fsm.FeatureVersion, newest, required)
+				v.NodeID, v.Address, fsm.FeatureVersion, newest, least)
 		}
 		if newest < level {
 			level = newest
 			f.result.Warnings = append(f.result.Warnings, fmt.Sprintf("node %d runs an older build, so the cluster starts at %s %d", v.NodeID, fsm.FeatureVersion, level))
 		}
 	}
-	if level > fsm.Level1 { // builds of level 1 drop the field, and their plan would then differ from the others
+	if level > fsm.Level1 { // level 1 is implicit
 		plan.Level = level
 	}
 	return nil

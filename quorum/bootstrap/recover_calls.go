@@ -5,11 +5,8 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -38,10 +35,6 @@ func (n *nodes) inspect(ctx context.Context, address string, disk bool) (*quorum
 const inspectBytesMax = 16 << 20
 
 func inspectFailed(address string, err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return exit.Refused("upgrade that node first; or stop it, and pass its data directory with --witness",
-			"the node at %s cannot take part in a recovery: it runs an older build, or has refused to start", address)
-	}
 	return fmt.Errorf("inspect the node at %s: %w", address, err)
 }
 

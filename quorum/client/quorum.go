@@ -5,10 +5,7 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -21,12 +18,6 @@ func (c *Client) RegisterController(ctx context.Context, req *quorumv1.RegisterC
 func (c *Client) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (resp *quorumv1.ChangeQuorumResponse, err error) {
 	err = c.call(ctx, idempotent, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = quorumv1.NewQuorumServiceClient(conn).ChangeQuorum(ctx, req)
-		if status.Code(err) == codes.Unimplemented { // call would treat it as an unknown outcome, and retry until the deadline
-			return &Error{
-				Code:    controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
-				Message: "the active controller runs an older build that cannot change voters; upgrade every node, then run `skiff feature upgrade skiff.version=2`",
-			}
-		}
 		return err
 	})
 	return resp, err
@@ -78,7 +69,7 @@ func (c *Client) TransferLeadership(ctx context.Context, addr string, nodeID int
 	return callNode(ctx, c, addr, &quorumv1.TransferLeadershipRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.TransferLeadership)
 }
 
-// CheckTransfer is the dry run of TransferLeadership. An older node responds with the gRPC code Unimplemented.
+// CheckTransfer is the dry run of TransferLeadership.
 func (c *Client) CheckTransfer(ctx context.Context, addr string, nodeID int32) (*quorumv1.CheckTransferResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.CheckTransferRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.CheckTransfer)
 }

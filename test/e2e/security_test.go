@@ -68,7 +68,7 @@ func justBefore(t *testing.T, a *administration, change string) string {
 }
 
 func aclsAreKept(t *testing.T, a *administration) {
-	create := []string{"acl", "create", "--resource", "topic", "--name", "orders", "--principal", "User:ann", "--operation", "read,write"}
+	create := []string{"acl", "create", "--topic", "orders", "--allow-principal", "User:ann", "--operation", "read,write"}
 	if out := a.must(t, append(create, "--dry-run")...); strings.Contains(a.must(t, "acl", "list"), "orders") {
 		t.Errorf("the dry run printed\n%s", out)
 	}
@@ -76,7 +76,7 @@ func aclsAreKept(t *testing.T, a *administration) {
 		t.Errorf("no warning that this is not enforced:\n%s", out)
 	}
 	const read = "allow User:ann from * to read topic literal orders"
-	if out := a.must(t, "acl", "list", "--name", "orders"); !strings.Contains(out, read) || !strings.Contains(out, "to write topic") {
+	if out := a.must(t, "acl", "list", "--topic", "orders"); !strings.Contains(out, read) || !strings.Contains(out, "to write topic") {
 		t.Errorf("listed\n%s", out)
 	}
 	if out := a.must(t, "acl", "delete", "--principal", "User:ann", "--operation", "write"); !strings.Contains(out, "to write topic") || strings.Contains(out, read) {
@@ -96,7 +96,7 @@ func aclsAreKept(t *testing.T, a *administration) {
 }
 
 func scramsAreKept(t *testing.T, a *administration) {
-	a.must(t, "scram", "set", "bob", "--mechanism", "SCRAM-SHA-512")
+	a.must(t, "user", "set", "bob", "--mechanism", "SCRAM-SHA-512")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	admin := a.admin(t)
@@ -110,14 +110,14 @@ func scramsAreKept(t *testing.T, a *administration) {
 		}
 		return err
 	})
-	if out := a.must(t, "scram", "list"); !strings.Contains(out, "SCRAM-SHA-512") {
+	if out := a.must(t, "user", "list"); !strings.Contains(out, "SCRAM-SHA-512") {
 		t.Errorf("listed\n%s", out)
 	}
-	if out := a.must(t, "scram", "delete", "bob", "--mechanism", "SCRAM-SHA-512", "--dry-run") + a.must(t, "history"); strings.Contains(out, "stored_key") || strings.Contains(out, "storedKey") {
+	if out := a.must(t, "user", "delete", "bob", "--mechanism", "SCRAM-SHA-512", "--dry-run") + a.must(t, "history"); strings.Contains(out, "stored_key") || strings.Contains(out, "storedKey") {
 		t.Errorf("a key is shown:\n%s", out)
 	}
-	a.must(t, "scram", "delete", "bob", "--mechanism", "SCRAM-SHA-512")
-	if then, now := a.must(t, "scram", "list", "--as-of", justBefore(t, a, "bob")), a.must(t, "scram", "list"); !strings.Contains(then, "bob") || strings.Contains(now, "bob") {
+	a.must(t, "user", "delete", "bob", "--mechanism", "SCRAM-SHA-512")
+	if then, now := a.must(t, "user", "list", "--as-of", justBefore(t, a, "bob")), a.must(t, "user", "list"); !strings.Contains(then, "bob") || strings.Contains(now, "bob") {
 		t.Errorf("before the deletion\n%s\nafter it\n%s", then, now)
 	}
 }

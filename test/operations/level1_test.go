@@ -29,8 +29,11 @@ type levelOneCluster struct {
 }
 
 func TestVotersChangeOnlyFromLevel2(t *testing.T) {
+	previous := harness.PreviousBinary(t) // this build does not create clusters of level 1
 	t.Parallel()
-	cluster := harness.Start(t, harness.Options{Brokers: 1, Level: fsm.Level1})
+	old := harness.Start(t, harness.Options{Brokers: 1, Level: fsm.Level1, Binary: previous})
+	old.Stop()
+	cluster := harness.Start(t, harness.Options{Dir: old.Dir()})
 	quorum, err := client.New(client.Config{Controllers: cluster.Controllers()})
 	if err != nil {
 		t.Fatal(err)
@@ -52,6 +55,7 @@ func TestVotersChangeOnlyFromLevel2(t *testing.T) {
 	if c.membershipChange() == "" {
 		t.Error("membershipChange does not report the new voter")
 	}
+	c.retry("feature", "upgrade", fmt.Sprintf("%s=%d", fsm.FeatureVersion, fsm.NewestLevel))
 }
 
 func (c *levelOneCluster) mustRefuseRemoveRaftVoter() {

@@ -35,11 +35,6 @@ func (k *kafkaACLFlags) add(cmd *cobra.Command) {
 	flags.BoolVar(&k.producer, "producer", false, "the operations of a producer: write, describe and create on --topic")
 	flags.BoolVar(&k.consumer, "consumer", false, "the operations of a consumer: read and describe on --topic, and read on --group")
 	flags.BoolVar(&k.idempotent, "idempotent", false, "with --producer: also idempotent-write on the cluster")
-	// Scripts for earlier versions use these flags.
-	for name, value := range map[string]*string{"resource": &k.resource, "name": &k.name, "pattern": &k.pattern, "host": &k.host, "permission": &k.permission} {
-		flags.StringVar(value, name, "", "the ACL's "+name)
-		flags.Lookup(name).Hidden = true
-	}
 }
 
 // check rejects flags that would be ignored.
@@ -48,8 +43,8 @@ func (k *kafkaACLFlags) check() error {
 	switch {
 	case len(k.allowHosts) > 0 && len(k.allow) == 0 || len(k.denyHosts) > 0 && len(k.deny) == 0:
 		problem = "--allow-host needs --allow-principal, and --deny-host needs --deny-principal"
-	case principals && k.principal+k.host+k.permission != "":
-		problem = "--allow-principal and --deny-principal cannot be combined with --principal, --host or --permission"
+	case principals && k.principal != "":
+		problem = "--allow-principal and --deny-principal cannot be combined with --principal"
 	case k.idempotent && !k.producer:
 		problem = "--idempotent needs --producer"
 	case !k.producer && !k.consumer:
@@ -100,8 +95,8 @@ func (k *kafkaACLFlags) resources(pattern string) (list []aclFlags) {
 	if k.cluster || k.idempotent {
 		add("cluster", "literal", "kafka-cluster")
 	}
-	if len(list) == 0 || k.resource+k.name != "" {
-		add(k.resource, k.pattern, k.name)
+	if len(list) == 0 {
+		add("", k.pattern, "")
 	}
 	return list
 }

@@ -54,13 +54,9 @@ func (f *finder) activeMembership(ctx context.Context, c *client.Client) (*quoru
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
 	status, err := c.ActiveStatus(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, exit.Failed("start the missing nodes; `skiff quorum status` shows the next step if their disks are lost",
 			"voters can change only while a majority is running: %s", client.Reason(err))
-	case status.GetMembership() == nil:
-		return nil, &exit.Error{Code: exit.CodeRefused, Fix: "upgrade all nodes, then run `skiff feature upgrade skiff.version=2`",
-			Cause: fmt.Sprintf("node %d runs an older version that cannot change voters", status.GetNodeId())}
 	}
 	return status.GetMembership(), nil
 }

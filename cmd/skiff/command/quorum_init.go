@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -131,6 +132,9 @@ func parseVoters(text string) ([]bootstrap.Voter, error) {
 
 // initQuorum initialises a quorum and converts errors to exit errors.
 func (f *finder) initQuorum(ctx context.Context, voters []bootstrap.Voter, opts bootstrap.Options) (result bootstrap.Result, err error) {
+	if opts.Level == fsm.Level1 {
+		return result, exit.Usage("pass --level 2, or leave the flag out", "a new cluster cannot start at level 1 of %s", fsm.FeatureVersion)
+	}
 	if opts.TLS, err = f.quorumTLS(); err != nil {
 		return result, err
 	}

@@ -7,8 +7,6 @@ import (
 	"sync"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -92,12 +90,9 @@ func announce(ctx context.Context, c *client.Client, targets []string, request *
 			}
 			resp, err := c.Announce(ctx, target, request)
 			r := &announcedTo{NodeID: node.GetNodeId(), Previous: resp.GetPreviousAddress()}
-			switch {
-			case status.Code(err) == codes.Unimplemented:
-				r.Error = "it runs an older build: upgrade it first"
-			case err != nil:
+			if err != nil {
 				r.Error = client.Reason(err)
-			default:
+			} else {
 				r.Changed = !request.GetDryRun() && r.Previous != request.GetAddress()
 			}
 			results[i] = r

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -79,8 +77,12 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 		return value, nil
 	case dryRun:
 		fmt.Fprintln(f.stderr, "dry run: nothing was changed")
-		value.To, err = checkTransfer(ctx, c, status.Nodes[at], to)
-		return value, err
+		resp, err := c.CheckTransfer(ctx, status.Nodes[at].Address, to)
+		if err != nil {
+			return value, exit.Failed(transferFix, "transfer: %s", client.Reason(err))
+		}
+		value.To = resp.GetNodeId()
+		return value, nil
 	}
 	resp, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
 	if err != nil {
@@ -90,16 +92,4 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 		value.To = awaitActive(ctx, c, controllers)
 	}
 	return value, nil
-}
-
-// checkTransfer returns the id of the voter that would take over from the leader.
-func checkTransfer(ctx context.Context, c *client.Client, leader nodeStatus, to int32) (int32, error) {
-	resp, err := c.CheckTransfer(ctx, leader.Address, to)
-	switch {
-	case grpcstatus.Code(err) == codes.Unimplemented:
-		return -1, exit.Failed("check the target with `skiff quorum status`, and leave out --dry-run", "transfer: node %d runs an older build that has no dry run", leader.ID)
-	case err != nil:
-		return -1, exit.Failed(transferFix, "transfer: %s", client.Reason(err))
-	}
-	return resp.GetNodeId(), nil
 }

@@ -20,11 +20,10 @@ import (
 func TestSecurityCommandsValidateArguments(t *testing.T) {
 	t.Setenv("SKIFF_DATA", t.TempDir())
 	for _, args := range [][]string{
-		{"acl", "create"}, {"acl", "create", "--resource", "topic", "--principal", "User:a", "--operation", "read"},
-		{"acl", "create", "--resource", "planet", "--name", "x", "--principal", "User:a", "--operation", "read"},
-		{"acl", "create", "--resource", "topic", "--name", "x", "--principal", "User:a", "--operation", "fly"},
-		{"acl", "delete"}, {"acl", "list", "--permission", "perhaps"}, {"acl", "delete", "--pattern", "none"},
-		{"scram", "set"}, {"scram", "delete", "ann", "--mechanism", "PLAIN"}, {"scram", "delete", ""},
+		{"acl", "create"}, {"acl", "create", "--topic", "", "--principal", "User:a", "--operation", "read"},
+		{"acl", "create", "--topic", "x", "--principal", "User:a", "--operation", "fly"},
+		{"acl", "delete"}, {"acl", "delete", "--resource-pattern-type", "none"},
+		{"user", "set"}, {"user", "delete", "ann", "--mechanism", "PLAIN"}, {"user", "delete", ""},
 		{"token", "create"}, {"token", "create", "--owner", "ann"}, {"token", "create", "--owner", "User:ann", "--renewer", "bob"},
 		{"token", "expire", "id", "--in", "-1s"}, {"token", "renew"},
 	} {

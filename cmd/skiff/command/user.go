@@ -12,19 +12,10 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-func userCommand() *cobra.Command { return userCommands("user", bothMechanisms) }
-
-// scramCommand is the earlier name of `skiff user`. It keeps its default mechanism for existing scripts.
-func scramCommand() *cobra.Command {
-	cmd := userCommands("scram", mechanismFlag(fsm.ScramSHA256))
-	cmd.Hidden = true
-	return cmd
-}
-
-func userCommands(name string, mechanism mechanismFlag) *cobra.Command {
-	cmd := parentCommand(name, "Manage the users that log in with SASL/SCRAM")
+func userCommand() *cobra.Command {
+	cmd := parentCommand("user", "Manage the users that log in with SASL/SCRAM")
 	f := addFinder(cmd)
-	cmd.AddCommand(f.userSet(mechanism), f.userList(), f.userDelete(mechanism))
+	cmd.AddCommand(f.userSet(), f.userList(), f.userDelete())
 	return cmd
 }
 

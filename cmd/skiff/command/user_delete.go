@@ -9,8 +9,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-func (f *finder) userDelete(mechanism mechanismFlag) *cobra.Command {
-	dryRun := false
+func (f *finder) userDelete() *cobra.Command {
+	mechanism, dryRun := bothMechanisms, false
 	cmd := &cobra.Command{
 		Use: "delete USER", Aliases: []string{"remove"}, Short: "Delete a user's password; the user's ACLs and delegation tokens remain", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {

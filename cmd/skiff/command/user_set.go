@@ -64,8 +64,8 @@ func readPassword(r io.Reader) (string, error) {
 	return line, nil
 }
 
-func (f *finder) userSet(mechanism mechanismFlag) *cobra.Command {
-	iterations, dryRun := int32(scramIterations), false
+func (f *finder) userSet() *cobra.Command {
+	mechanism, iterations, dryRun := bothMechanisms, int32(scramIterations), false
 	cmd := &cobra.Command{
 		Use: "set USER", Aliases: []string{"create", "add", "alter"}, Short: "Create a user or change a password, which is read from standard input", Args: oneArg,
 		Example: "  skiff user set alice <password-file",
