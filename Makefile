@@ -210,7 +210,6 @@ mutants: ## disable one safety check at a time and verify that a test fails (ARG
 .PHONY: matrix
 matrix: ## kill processes at every write, sync, rename and removal of a file, and check the recovery (RUN narrows it)
 	SKIFF_TEST_POWERCUT=all go test -tags '$(TAGS)' -count=1 -v -timeout 120m -run '$(RUN)' ./test/crash
-	SKIFF_TEST_POWERCUT=power-9999 SKIFF_TEST_LOG_STORE=wal go test -tags '$(TAGS)' -count=1 -run 'TestJoinContinues|TestRecoveryEnds' ./test/crash
 
 .PHONY: moves
 moves: ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)

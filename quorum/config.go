@@ -76,8 +76,6 @@ type Config struct {
 	// AutoJoin lets an empty node ask for the place of its lost directory, and lets a node set an unusable directory
 	// aside.
 	AutoJoin bool
-	// LogStore defaults to bolt. It cannot be changed after init.
-	LogStore raftstore.Kind
 	// Multiplier scales Raft's timeouts. It is at least 1.
 	Multiplier int
 	// SnapshotBytes is the amount of new log that triggers a snapshot.
@@ -136,9 +134,6 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.LogStore == "" {
-		c.LogStore = raftstore.Bolt
-	}
 	c.Multiplier = max(c.Multiplier, 1)
 	if c.SnapshotBytes <= 0 {
 		c.SnapshotBytes = DefaultSnapshotBytes
@@ -173,7 +168,7 @@ func (c Config) timeout() time.Duration { return baseTimeout * time.Duration(c.M
 
 func (c Config) identityConfig() identity.Config {
 	return identity.Config{
-		NodeID: c.NodeID, DataDir: c.DataDir, ClusterID: c.ClusterID, LogStore: c.LogStore,
+		NodeID: c.NodeID, DataDir: c.DataDir, ClusterID: c.ClusterID,
 		OtherFiles: []string{reserveFile, historyDir}, LineageFiles: []string{historyDir},
 		Logger: c.Logger, StoreLogger: libraryLogger(c.Logger),
 	}

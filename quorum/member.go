@@ -214,7 +214,7 @@ func (m *member) env() *controller.Env {
 
 func (m *member) openStore(pin raftstore.Pin) (err error) {
 	m.store, err = raftstore.Open(raftstore.Options{
-		DataDir: m.cfg.DataDir, Pin: pin, Wrap: m.cfg.disk, Logger: libraryLogger(m.logger.Named("store")),
+		DataDir: m.cfg.DataDir, Pin: pin, Wrap: m.cfg.disk,
 		OnFailure: func(err error) { m.node.fail(diskFailed(err)) },
 	})
 	return err

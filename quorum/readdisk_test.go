@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/internal/disk"
-	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
@@ -56,13 +55,11 @@ func sameContents(t *testing.T, before, after map[string]string) {
 }
 
 func TestDiskOfAStoppedNodeIsRead(t *testing.T) {
-	for _, kind := range []raftstore.Kind{raftstore.Bolt, raftstore.WAL} {
-		t.Run(string(kind), func(t *testing.T) { bubble(t, func(t *testing.T) { readStoppedNode(t, kind) }) })
-	}
+	bubble(t, readStoppedNode)
 }
 
-func readStoppedNode(t *testing.T, kind raftstore.Kind) {
-	c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.LogStore = kind })
+func readStoppedNode(t *testing.T) {
+	c := quorumtest.New(t, 1, nil)
 	for broker := int32(1); broker <= 5; broker++ {
 		mustRegister(t, c, broker)
 	}

@@ -156,7 +156,7 @@ func (m *member) snapshotCompleted(index, term uint64) error {
 // dropOldLog deletes a log that ends before the snapshot at index. It may end with uncommitted entries of a deposed
 // leader. If this node became leader, it could replicate them to a follower.
 func (m *member) dropOldLog(first, last, index uint64) error {
-	if last == 0 || last >= index || m.store.IsMonotonic() { // Raft itself empties a monotonic store
+	if last == 0 || last >= index {
 		return nil
 	}
 	return m.entries.DeleteRange(first, last)

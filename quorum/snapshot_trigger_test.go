@@ -7,7 +7,6 @@ import (
 
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
-	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // After the log is compacted, a node restarts from its snapshot with the same image (I1, I5).
@@ -41,36 +40,32 @@ func TestARestartGoesOnFromTheSnapshot(t *testing.T) {
 
 // A follower whose next entry has been compacted gets a snapshot and converges (I1, I5).
 func TestLaggingNodeIsSentASnapshot(t *testing.T) {
-	for _, store := range []raftstore.Kind{raftstore.Bolt, raftstore.WAL} {
-		t.Run(string(store), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes, cfg.LogStore = 1, store })
-				mustRegister(t, c, 1)
-				c.AwaitSame()
-				behind := c.Others(c.Active())[0]
-				c.Isolate(behind)
-				for broker := range int32(20) {
-					mustRegister(t, c, 10+broker)
-				}
-				for _, n := range c.Others(behind) {
-					if err := n.TakeSnapshot(); err != nil {
-						t.Fatalf("%s: %v", n.Name, err)
-					}
-				}
-				before := behind.Status().SnapshotIndex
-				c.Heal(behind)
-				c.AwaitSame()
-				if got := behind.Status().SnapshotIndex; got <= before {
-					t.Errorf("%s caught up without a snapshot: its last is at index %d", behind.Name, got)
-				}
-				mustRegister(t, c, 50)
-				c.AwaitSame()
-				restart(t, c, behind)
-				mustRegister(t, c, 51)
-				c.AwaitSame()
-			})
-		})
-	}
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
+		mustRegister(t, c, 1)
+		c.AwaitSame()
+		behind := c.Others(c.Active())[0]
+		c.Isolate(behind)
+		for broker := range int32(20) {
+			mustRegister(t, c, 10+broker)
+		}
+		for _, n := range c.Others(behind) {
+			if err := n.TakeSnapshot(); err != nil {
+				t.Fatalf("%s: %v", n.Name, err)
+			}
+		}
+		before := behind.Status().SnapshotIndex
+		c.Heal(behind)
+		c.AwaitSame()
+		if got := behind.Status().SnapshotIndex; got <= before {
+			t.Errorf("%s caught up without a snapshot: its last is at index %d", behind.Name, got)
+		}
+		mustRegister(t, c, 50)
+		c.AwaitSame()
+		restart(t, c, behind)
+		mustRegister(t, c, 51)
+		c.AwaitSame()
+	})
 }
 
 func TestSnapshotsAreTakenByBytes(t *testing.T) {

@@ -61,29 +61,27 @@ func wantMembers(t *testing.T, s *quorumv1.Membership, members int, margin int32
 }
 
 func TestAWipedDiskIsReplacedWhileTheOthersRun(t *testing.T) {
-	for _, store := range []raftstore.Kind{raftstore.Bolt, raftstore.WAL} {
-		bubble(t, func(t *testing.T) {
-			c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.LogStore, cfg.TrailingBytes = store, 1 })
-			leader := c.Active()
-			mustRegister(t, c, 1)
-			wiped := c.Others(leader)[0]
-			snapshotBoth(t, c, wiped)
-			mustRegister(t, c, 2)
-			c.Wipe(wiped)
-			if err := startChange(t, c, &quorumv1.ChangeQuorumRequest{Change: replaceVoter, NodeId: wiped.ID})(); err != nil {
-				t.Fatal(err)
-			}
-			if again, err := requestChange(t, c, changeOf(replaceVoter, wiped)); err != nil || again.GetChanged() || !again.GetDone() {
-				t.Errorf("repeated request: %v, %v", again, err)
-			}
-			c.Init() // a deployment job may repeat it
-			c.Crash(leader)
-			c.AwaitSame() // needs the new vote
-			if s := wiped.Status(); !hasBroker(wiped, 1) || !hasBroker(wiped, 2) || len(s.History.Holes) > 0 {
-				t.Errorf("the new node lacks a broker, or has holes %v", s.History.Holes)
-			}
-		})
-	}
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
+		leader := c.Active()
+		mustRegister(t, c, 1)
+		wiped := c.Others(leader)[0]
+		snapshotBoth(t, c, wiped)
+		mustRegister(t, c, 2)
+		c.Wipe(wiped)
+		if err := startChange(t, c, &quorumv1.ChangeQuorumRequest{Change: replaceVoter, NodeId: wiped.ID})(); err != nil {
+			t.Fatal(err)
+		}
+		if again, err := requestChange(t, c, changeOf(replaceVoter, wiped)); err != nil || again.GetChanged() || !again.GetDone() {
+			t.Errorf("repeated request: %v, %v", again, err)
+		}
+		c.Init() // a deployment job may repeat it
+		c.Crash(leader)
+		c.AwaitSame() // needs the new vote
+		if s := wiped.Status(); !hasBroker(wiped, 1) || !hasBroker(wiped, 2) || len(s.History.Holes) > 0 {
+			t.Errorf("the new node lacks a broker, or has holes %v", s.History.Holes)
+		}
+	})
 }
 
 // The first snapshot of a restored quorum is not empty, so a new node must not apply the log to its own.

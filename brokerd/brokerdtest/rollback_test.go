@@ -126,16 +126,15 @@ func (l offsetLedger) addLog(dir string, commitIndex uint64) error {
 func TestRolledBackQuorumReusesNoOffset(t *testing.T) {
 	for name, tc := range map[string]struct {
 		nodes       int
-		store       raftstore.Kind
 		stopBrokers bool
 	}{
 		"three nodes":                 {nodes: 3},
-		"one node with raft-wal":      {nodes: 1, store: raftstore.WAL},
+		"one node":                    {nodes: 1},
 		"backup of a stopped cluster": {nodes: 1, stopBrokers: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				testRollback(t, brokerdtest.NewWith(t, tc.nodes, 1, nil, func(cfg *quorum.Config) { cfg.LogStore = tc.store }), tc.stopBrokers)
+				testRollback(t, brokerdtest.NewWith(t, tc.nodes, 1, nil, nil), tc.stopBrokers)
 			})
 		})
 	}

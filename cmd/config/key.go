@@ -207,7 +207,7 @@ var keys = []Key{
 	{Name: "snapshot.archive.retention.ms", Default: "-1", kind: integer(-1, maxInt64), roles: RoleQuorum, Doc: "How long snapshots are kept in snapshot.archive.dir; -1 means forever. The newest valid snapshot is always kept."},
 	{Name: "metadata.history.retention.bytes", Default: "1073741824", kind: integer(-1, maxInt64), roles: RoleQuorum, Doc: "Disk space for the metadata history that `skiff history` reads; 0 selects the default, and -1 disables the history."},
 	{Name: "metadata.history.retention.ms", Default: "2592000000", kind: integer(1, maxInt64), roles: RoleQuorum, Doc: "How long a quorum node keeps the metadata history that `skiff history` reads."},
-	{Name: "raft.log.store", Default: "bolt", kind: oneOf("bolt", "wal"), roles: RoleQuorum, Doc: "Storage engine of the Raft log: bolt or wal. It cannot be changed once the node is initialised."},
+	{Name: "raft.log.store", Default: "bolt", kind: oneOf("bolt", "wal"), roles: RoleQuorum, Doc: "Storage engine of the Raft log. Only bolt is supported; wal is refused."},
 	{Name: "raft.multiplier", Default: "1", kind: integer(1, 10), roles: RoleQuorum, Doc: "Multiplier for Raft's 500 ms timeouts. Raise it for slow disks or networks."},
 	{Name: "admin.tls", Default: "false", kind: boolean, roles: roleBoth, Doc: "Serve admin.listeners over HTTPS with this node's certificate. /status and /metrics then need a client certificate of a trusted CA, or admin.token. With an authorizer, the certificate needs Describe on the cluster."},
 	{Name: "admin.token", Secret: true, kind: anyText, roles: roleBoth, Doc: "Bearer token that /status and /metrics require, at least 16 characters. Use admin.token.file to read it from a file."},

@@ -24,8 +24,6 @@ type Quorum struct {
 	Peers map[int32]string
 	// AutoJoin is controller.quorum.auto.join.enable.
 	AutoJoin bool
-	// LogStore is bolt or wal.
-	LogStore string
 	// Multiplier scales Raft's timeouts. It is at least 1.
 	Multiplier int
 	// SnapshotBytes is the log growth that triggers a snapshot.
@@ -99,10 +97,13 @@ func (v *Values) quorum() (*Quorum, error) {
 	if err != nil {
 		return nil, err
 	}
+	if v.word("raft.log.store") == "wal" {
+		return nil, v.problem("raft.log.store", "remove the setting. If the node was initialised with it, start it with an empty directory and run `skiff quorum replace` with its id, "+
+			"or restore a snapshot on empty nodes", "this version supports only bolt")
+	}
 	q := &Quorum{
 		Node:             node,
 		AutoJoin:         v.flag("controller.quorum.auto.join.enable"),
-		LogStore:         v.word("raft.log.store"),
 		Multiplier:       int(v.int32("raft.multiplier")),
 		SnapshotBytes:    v.int64("metadata.log.max.record.bytes.between.snapshots"),
 		SnapshotInterval: v.millis("metadata.log.max.snapshot.interval.ms"),

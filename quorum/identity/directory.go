@@ -24,7 +24,6 @@ type Config struct {
 	DataDir string
 	// ClusterID is the expected cluster. Empty accepts any.
 	ClusterID string
-	LogStore  raftstore.Kind
 	// OtherFiles names the caller's own files in the directory. Open restricts their permissions too.
 	OtherFiles []string
 	// LineageFiles names the OtherFiles that belong to one lineage. A recovery moves them away with the old store.
@@ -128,9 +127,8 @@ func (d *Directory) check() error {
 		return exit.Refused("mount the volume that belongs to this cluster, or correct cluster.id",
 			"%s belongs to cluster %s, but cluster.id is %s", path, have, want)
 	}
-	if want, have := d.cfg.LogStore, d.meta.Store.Kind; want != have {
-		return exit.Refused(fmt.Sprintf("set raft.log.store=%s; it cannot be changed after init", have),
-			"%s was initialised with raft store %s, but raft.log.store is %s", path, have, want)
+	if d.meta.StoreKind != raftstore.Kind {
+		return raftstore.RefuseKind(path, d.meta.StoreKind)
 	}
 	if have := d.meta.Store.Format; have > raftstore.Format {
 		return exit.Refused("run the newer Skiff version that wrote this directory", "%s requires raft store format %d; this version supports up to %d", path, have, raftstore.Format)
@@ -217,7 +215,7 @@ func (d *Directory) verifyStaged() error {
 
 // complete creates the Raft store, writes the meta file, and deletes the plan file. It can be repeated after a crash.
 func (d *Directory) complete() error {
-	pin := raftstore.Pin{Kind: d.cfg.LogStore, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
+	pin := raftstore.Pin{UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 	if err := d.meta.checkVoter(&d.plan.Plan); err != nil {
 		return exit.Refused("mount the volume that belongs to this node", "plan %s: %w", d.plan.Plan.ID, err)
 	}

@@ -18,7 +18,7 @@ import (
 
 func testConfig(dir string) Config {
 	logger := hclog.NewNullLogger()
-	return Config{NodeID: 101, DataDir: dir, LogStore: raftstore.Bolt, Logger: logger, StoreLogger: logger}
+	return Config{NodeID: 101, DataDir: dir, Logger: logger, StoreLogger: logger}
 }
 
 func openIdentityIn(t *testing.T, dir string) *Directory {
@@ -71,16 +71,16 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 			return errors.Join(os.MkdirAll(id.raftDir(), 0o755), os.WriteFile(filepath.Join(id.raftDir(), "raft.db"), []byte("torn"), 0o600))
 		},
 		"store made": func(id *Directory) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
+			pin := raftstore.Pin{UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 			return errors.Join(id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()),
 				os.RemoveAll(filepath.Join(id.raftDir(), "snapshots")))
 		},
 		"snapshot made": func(id *Directory) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
+			pin := raftstore.Pin{UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 			return id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger())
 		},
 		"meta written": func(id *Directory) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
+			pin := raftstore.Pin{UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 			m := id.meta
 			m.Plan, m.Store = &id.plan.Plan, pin
 			return errors.Join(m.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()), m.save(id.cfg.DataDir))
@@ -113,7 +113,7 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 func checkStore(t *testing.T, id *Directory) {
 	t.Helper()
 	logger := hclog.NewNullLogger()
-	store, err := raftstore.Open(raftstore.Options{DataDir: id.cfg.DataDir, Pin: id.meta.Store, Logger: logger})
+	store, err := raftstore.Open(raftstore.Options{DataDir: id.cfg.DataDir, Pin: id.meta.Store})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +168,6 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 	}{
 		"another node's volume": {func(_ *testing.T, c *Config) { c.NodeID = 102 }, []string{"meta", "101", "102"}},
 		"another cluster":       {func(_ *testing.T, c *Config) { c.ClusterID = other }, []string{"meta", other}},
-		"another kind of store": {func(_ *testing.T, c *Config) { c.LogStore = raftstore.WAL }, []string{"meta", "bolt", "wal"}},
 		"no meta": {func(t *testing.T, c *Config) {
 			if err := os.Remove(filepath.Join(c.DataDir, MetaFile)); err != nil {
 				t.Fatal(err)

@@ -51,10 +51,10 @@ type meta struct {
 	Store raftstore.Pin `json:"-"`
 
 	// The JSON forms of Directory and Store.
-	DirectoryText string         `json:"directory_id"`
-	StoreKind     raftstore.Kind `json:"store_kind,omitempty"`
-	StoreText     string         `json:"store_id,omitempty"`
-	StoreFormat   byte           `json:"store_format,omitempty"`
+	DirectoryText string `json:"directory_id"`
+	StoreKind     string `json:"store_kind,omitempty"`
+	StoreText     string `json:"store_id,omitempty"`
+	StoreFormat   byte   `json:"store_format,omitempty"`
 }
 
 func (m *meta) formatted() bool { return m.Plan != nil }
@@ -110,7 +110,7 @@ func (m *meta) parse() (err error) {
 	if err := m.Plan.check(); err != nil {
 		return err
 	}
-	m.Store = raftstore.Pin{Kind: m.StoreKind, Format: m.StoreFormat}
+	m.Store = raftstore.Pin{Format: m.StoreFormat}
 	if m.Store.UUID, err = fsm.ParseUUID(m.StoreText); err != nil {
 		return fmt.Errorf("store_id: %w", err)
 	}
@@ -120,7 +120,7 @@ func (m *meta) parse() (err error) {
 func (m *meta) save(dir string) error {
 	m.DirectoryText = m.Directory.String()
 	if m.formatted() {
-		m.StoreKind, m.StoreText, m.StoreFormat = m.Store.Kind, m.Store.UUID.String(), m.Store.Format
+		m.StoreKind, m.StoreText, m.StoreFormat = raftstore.Kind, m.Store.UUID.String(), m.Store.Format
 	}
 	return writeJSON(filepath.Join(dir, MetaFile), metaMagic, m.format(), m)
 }

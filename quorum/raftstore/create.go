@@ -62,7 +62,7 @@ func Create(dir string, pin Pin, first Genesis, logger hclog.Logger) error {
 	if err := os.MkdirAll(raftDir, 0o700); err != nil {
 		return fmt.Errorf("make %s: %w", raftDir, err)
 	}
-	if err := makeStore(raftDir, pin, logger); err != nil {
+	if err := makeStore(raftDir, pin); err != nil {
 		return err
 	}
 	if err := writeGenesisSnapshot(dir, first, logger); err != nil {
@@ -77,8 +77,8 @@ func Create(dir string, pin Pin, first Genesis, logger hclog.Logger) error {
 }
 
 // makeStore creates an empty log and writes the pin and the first term.
-func makeStore(raftDir string, pin Pin, logger hclog.Logger) (err error) {
-	store, err := openEngine(pin.Kind, raftDir, true, logger)
+func makeStore(raftDir string, pin Pin) (err error) {
+	store, err := openEngine(raftDir, true)
 	if err != nil {
 		return err
 	}

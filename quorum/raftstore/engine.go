@@ -9,11 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/metadb"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
@@ -21,21 +18,20 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// Kind selects the library that stores Raft's log, term and vote.
-type Kind string
+// Kind names the library that stores Raft's log, term and vote: raft-boltdb/v2. The meta file records it.
+const Kind = "bolt"
 
-// Kinds of store.
-const (
-	// Bolt is raft-boltdb/v2: the default.
-	Bolt Kind = "bolt"
-	// WAL is raft-wal. It halves the commit latency, but its authors call it experimental.
-	WAL Kind = "wal"
-)
+// RefuseKind returns the error for a store of another kind, which path belongs to. Earlier builds also had "wal".
+func RefuseKind(path, kind string) error {
+	return exit.Refused("unset raft.log.store, start the node with an empty directory, and run `skiff quorum replace` with its id, one node at a time. "+
+		"Or run `skiff snapshot save` with the build that wrote the directory, and `skiff snapshot restore` on empty nodes",
+		"%s belongs to a raft store of kind %s; this version supports only %s", path, kind, Kind)
+}
 
 // boltLockTimeout is how long another process may hold the file's lock before opening fails.
 const boltLockTimeout = 2 * time.Second
 
-// Engine is the underlying store: raft-boltdb, raft-wal, or a test's wrapper.
+// Engine is the underlying store: raft-boltdb, or a test's wrapper.
 type Engine interface {
 	raft.LogStore
 	raft.StableStore
@@ -46,42 +42,23 @@ type Engine interface {
 const (
 	DirName      = "raft"
 	boltFileName = "raft.db"
-	walDirName   = "wal"
 )
 
 // openEngine opens the store in dir. Unless create is set, a missing store is an error: a node that restarted with an
 // empty one could vote twice in a term.
-func openEngine(kind Kind, dir string, create bool, logger hclog.Logger) (Engine, error) {
-	path := enginePath(kind, dir)
+func openEngine(dir string, create bool) (Engine, error) {
+	path := filepath.Join(dir, boltFileName)
 	if !create {
 		if _, err := os.Stat(path); err != nil {
 			return nil, exit.Unusable("mount the volume that has the file, "+exit.OrLeaveStopped,
 				"raft store %s is missing: %w", path, err)
 		}
 	}
-	switch kind {
-	case Bolt:
-		return openBolt(path)
-	case WAL:
-		return openWAL(path, logger)
-	}
-	return nil, exit.Refused("set raft.log.store to bolt or wal", "unknown raft.log.store %q", kind)
-}
-
-func enginePath(kind Kind, dir string) string {
-	if kind == WAL {
-		return filepath.Join(dir, walDirName)
-	}
-	return filepath.Join(dir, boltFileName)
-}
-
-// openBolt opens raft-boltdb. NoFreelistSync keeps commits fast after a compaction has freed many pages.
-func openBolt(path string) (Engine, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
 		BoltOptions: &bbolt.Options{
 			Timeout:        boltLockTimeout,
-			NoFreelistSync: true,
+			NoFreelistSync: true, // keeps commits fast after a compaction has freed many pages
 			FreelistType:   bbolt.FreelistMapType,
 		},
 	})
@@ -97,30 +74,8 @@ func openBolt(path string) (Engine, error) {
 	return store, nil
 }
 
-func openWAL(path string, logger hclog.Logger) (Engine, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("create raft store %s: %w", path, err)
-	}
-	meta := &metadb.BoltMetaDB{}
-	store, err := wal.Open(path, wal.WithLogger(logger), wal.WithMetaStore(meta))
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open raft store %s: %w", path, err), meta.Close())
-	}
-	return walEngine{WAL: store, meta: meta}, nil
-}
-
-// walEngine also closes the meta database, which raft-wal leaves open and locked.
-type walEngine struct {
-	*wal.WAL
-	meta *metadb.BoltMetaDB
-}
-
-// Close closes the log and the meta database.
-func (e walEngine) Close() error { return errors.Join(e.WAL.Close(), e.meta.Close()) }
-
 // Pin identifies a store. The store and the meta file each hold a copy, so a store from another directory is detected.
 type Pin struct {
-	Kind   Kind
 	UUID   fsm.UUID
 	Format byte
 }

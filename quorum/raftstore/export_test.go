@@ -4,5 +4,5 @@ package raftstore
 var (
 	KeyCurrentTerm = keyCurrentTerm
 	VoteKey        = voteKey
-	EnginePath     = enginePath
+	BoltFileName   = boltFileName
 )

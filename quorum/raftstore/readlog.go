@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -35,13 +36,18 @@ func ReadLog(dir string, from uint64, each func(LogEntry) error) error {
 	decode := func(entry *raft.Log) error {
 		return each(LogEntry{Index: entry.Index, Term: entry.Term, Kind: entry.Type.String(), AppendedAt: entry.AppendedAt, Data: entry.Data})
 	}
-	if path := enginePath(Bolt, raftDir); exists(path) {
+	if path := filepath.Join(raftDir, boltFileName); exists(path) {
 		return readBoltLog(path, from, decode)
 	}
-	if path := enginePath(WAL, raftDir); exists(path) {
-		return readWAL(path, from, decode)
+	return cmp.Or(refuseWAL(dir), fmt.Errorf("%w in %s: %s does not exist", ErrNoRaftLog, dir, filepath.Join(raftDir, boltFileName)))
+}
+
+// refuseWAL returns an error if the data directory has a store of raft-wal. Its log would otherwise look empty.
+func refuseWAL(dir string) error {
+	if path := filepath.Join(dir, DirName, "wal"); exists(path) {
+		return RefuseKind(path, "wal")
 	}
-	return fmt.Errorf("%w in %s: neither %s nor %s exists", ErrNoRaftLog, dir, enginePath(Bolt, raftDir), enginePath(WAL, raftDir))
+	return nil
 }
 
 func exists(path string) bool {

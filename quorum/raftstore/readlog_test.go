@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -48,91 +47,78 @@ func upTo(from, to uint64) (list []uint64) {
 
 // The store stays open and locked, as in a running node.
 func TestReadLogReadsAStoreThatIsHeld(t *testing.T) {
-	for _, kind := range []Kind{Bolt, WAL} {
-		t.Run(string(kind), func(t *testing.T) {
-			dir := t.TempDir()
-			raftDir := filepath.Join(dir, DirName)
-			if err := os.Mkdir(raftDir, 0o755); err != nil {
-				t.Fatal(err)
-			}
-			if err := ReadLog(dir, 0, nil); !errors.Is(err, ErrNoRaftLog) {
-				t.Errorf("without a store: %v", err)
-			}
-			store, err := openEngine(kind, raftDir, true, hclog.NewNullLogger())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer store.Close()
-			storeLogs(t, store, 5, 300, 2000)
-			if got := readIndexes(t, dir, 0); !slices.Equal(got, upTo(5, 300)) {
-				t.Errorf("all: %v", got)
-			}
-			storeLogs(t, store, 300, 310, 1<<20)
-			if err := store.DeleteRange(5, 150); err != nil {
-				t.Fatal(err)
-			}
-			if err := store.DeleteRange(308, 309); err != nil {
-				t.Fatal(err)
-			}
-			if got := readIndexes(t, dir, 0); !slices.Equal(got, upTo(151, 308)) {
-				t.Errorf("after the ends were removed: %v", got)
-			}
-			storeLogs(t, store, 308, 320, 10)
-			if got := readIndexes(t, dir, 301); !slices.Equal(got, upTo(301, 320)) {
-				t.Errorf("from 301: %v", got)
-			}
-			enough := errors.New("enough")
-			if err := ReadLog(dir, 0, func(LogEntry) error { return enough }); !errors.Is(err, enough) {
-				t.Errorf("the visitor's error: %v", err)
-			}
-			if err := store.Close(); err != nil {
-				t.Fatal(err)
-			}
-			if got := readIndexes(t, dir, 319); !slices.Equal(got, []uint64{319}) {
-				t.Errorf("closed store: %v", got)
-			}
-		})
+	dir := t.TempDir()
+	raftDir := filepath.Join(dir, DirName)
+	if err := os.Mkdir(raftDir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := ReadLog(dir, 0, nil); !errors.Is(err, ErrNoRaftLog) {
+		t.Errorf("without a store: %v", err)
+	}
+	store, err := openEngine(raftDir, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	storeLogs(t, store, 5, 300, 2000)
+	if got := readIndexes(t, dir, 0); !slices.Equal(got, upTo(5, 300)) {
+		t.Errorf("all: %v", got)
+	}
+	storeLogs(t, store, 300, 310, 1<<20)
+	if err := store.DeleteRange(5, 150); err != nil {
+		t.Fatal(err)
+	}
+	if err := store.DeleteRange(308, 309); err != nil {
+		t.Fatal(err)
+	}
+	if got := readIndexes(t, dir, 0); !slices.Equal(got, upTo(151, 308)) {
+		t.Errorf("after the ends were removed: %v", got)
+	}
+	storeLogs(t, store, 308, 320, 10)
+	if got := readIndexes(t, dir, 301); !slices.Equal(got, upTo(301, 320)) {
+		t.Errorf("from 301: %v", got)
+	}
+	enough := errors.New("enough")
+	if err := ReadLog(dir, 0, func(LogEntry) error { return enough }); !errors.Is(err, enough) {
+		t.Errorf("the visitor's error: %v", err)
+	}
+	if err := store.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if got := readIndexes(t, dir, 319); !slices.Equal(got, []uint64{319}) {
+		t.Errorf("closed store: %v", got)
 	}
 }
 
 func TestReadLogOfADamagedStore(t *testing.T) {
-	for _, kind := range []Kind{Bolt, WAL} {
-		dir := t.TempDir()
-		raftDir := filepath.Join(dir, DirName)
-		if err := os.Mkdir(raftDir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		store, err := openEngine(kind, raftDir, true, hclog.NewNullLogger())
-		if err != nil {
-			t.Fatal(err)
-		}
-		storeLogs(t, store, 1, 50, 500)
-		if err := store.Close(); err != nil {
-			t.Fatal(err)
-		}
-		path := filepath.Join(raftDir, boltFileName)
-		if kind == WAL {
-			files, err := filepath.Glob(filepath.Join(raftDir, walDirName, "*.wal"))
-			if err != nil || len(files) != 1 {
-				t.Fatal(files, err)
-			}
-			path = files[0]
-		}
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i := 8200; i < min(20_000, len(data)); i++ {
-			data[i] ^= 0x55
-		}
-		if err := os.WriteFile(path, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		n := 0
-		err = ReadLog(dir, 0, func(LogEntry) error { n++; return nil })
-		if err == nil && n == 49 {
-			t.Errorf("%s: no damage was found", kind)
-		}
-		t.Logf("%s: %d of 49 entries, then %v", kind, n, err)
+	dir := t.TempDir()
+	raftDir := filepath.Join(dir, DirName)
+	if err := os.Mkdir(raftDir, 0o755); err != nil {
+		t.Fatal(err)
 	}
+	store, err := openEngine(raftDir, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	storeLogs(t, store, 1, 50, 500)
+	if err := store.Close(); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(raftDir, boltFileName)
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := 8200; i < min(20_000, len(data)); i++ {
+		data[i] ^= 0x55
+	}
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n := 0
+	err = ReadLog(dir, 0, func(LogEntry) error { n++; return nil })
+	if err == nil && n == 49 {
+		t.Error("no damage was found")
+	}
+	t.Logf("%d of 49 entries, then %v", n, err)
 }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/internal/disk"
@@ -38,9 +37,8 @@ type Store struct {
 }
 
 var (
-	_ raft.MonotonicLogStore = (*Store)(nil)
-	_ raft.LogStore          = (*Store)(nil)
-	_ raft.StableStore       = (*Store)(nil)
+	_ raft.LogStore    = (*Store)(nil)
+	_ raft.StableStore = (*Store)(nil)
 )
 
 // Options are the arguments of Open.
@@ -52,18 +50,17 @@ type Options struct {
 	// OnFailure is called once, with the error of the first failed write.
 	OnFailure func(error)
 	// Wrap lets tests inject disk faults. It may be nil.
-	Wrap   func(Engine) Engine
-	Logger hclog.Logger
+	Wrap func(Engine) Engine
 }
 
 // Open opens an existing store. It returns an *exit.Error if the store is missing or does not match the pin.
 func Open(o Options) (*Store, error) {
 	dir := filepath.Join(o.DataDir, DirName)
-	inner, err := openEngine(o.Pin.Kind, dir, false, o.Logger)
+	inner, err := openEngine(dir, false)
 	if err != nil {
 		return nil, err
 	}
-	path := enginePath(o.Pin.Kind, dir)
+	path := filepath.Join(dir, boltFileName)
 	if err := o.Pin.check(inner, path); err != nil {
 		return nil, errors.Join(err, inner.Close())
 	}
@@ -108,12 +105,6 @@ func (s *Store) write(what string, do func() error) error {
 		s.fatal(err)
 	}
 	return err
-}
-
-// IsMonotonic reports whether the engine forbids gaps in the log, as raft-wal does.
-func (s *Store) IsMonotonic() bool {
-	monotonic, ok := s.inner.(raft.MonotonicLogStore)
-	return ok && monotonic.IsMonotonic()
 }
 
 // FirstIndex returns the first index, or 0 if the log is empty.

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -129,51 +128,44 @@ func TestFirstFailedWriteIsTheLast(t *testing.T) {
 }
 
 func TestStoresKeepTheirContract(t *testing.T) {
-	for _, kind := range []Kind{Bolt, WAL} {
-		t.Run(string(kind), func(t *testing.T) {
-			dir := t.TempDir()
-			pin := Pin{Kind: kind, UUID: fsm.UUID{1}, Format: Format}
-			if err := makeStore(dir, pin, hclog.NewNullLogger()); err != nil {
-				t.Fatal(err)
-			}
-			e, err := openEngine(kind, dir, false, hclog.NewNullLogger())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer e.Close()
-			g := newStore(e, func(err error) { t.Error(err) })
-			if got := g.IsMonotonic(); got != (kind == WAL) {
-				t.Errorf("monotonic %t", got)
-			}
-			for _, key := range [][]byte{keyLastVoteCand, []byte("never written")} {
-				if _, err := g.Get(key); err == nil || err.Error() != "not found" {
-					t.Errorf("%s: %v", key, err)
-				}
-			}
-			if _, err := g.GetUint64(keyLastVoteTerm); err == nil || err.Error() != "not found" {
-				t.Errorf("vote term: %v", err)
-			}
-			if term, err := g.GetUint64(keyCurrentTerm); term != genesisTerm || err != nil {
-				t.Errorf("current term %d, %v", term, err)
-			}
-			castVote(g, 9, "candidate")
-			if c, err := g.Get(keyLastVoteCand); !bytes.Equal(c, []byte("candidate")) || err != nil {
-				t.Errorf("candidate %q, %v", c, err)
-			}
-			if err := pin.check(e, "x"); err != nil {
-				t.Error(err)
-			}
-		})
+	dir := t.TempDir()
+	pin := Pin{UUID: fsm.UUID{1}, Format: Format}
+	if err := makeStore(dir, pin); err != nil {
+		t.Fatal(err)
+	}
+	e, err := openEngine(dir, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	g := newStore(e, func(err error) { t.Error(err) })
+	for _, key := range [][]byte{keyLastVoteCand, []byte("never written")} {
+		if _, err := g.Get(key); err == nil || err.Error() != "not found" {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+	if _, err := g.GetUint64(keyLastVoteTerm); err == nil || err.Error() != "not found" {
+		t.Errorf("vote term: %v", err)
+	}
+	if term, err := g.GetUint64(keyCurrentTerm); term != genesisTerm || err != nil {
+		t.Errorf("current term %d, %v", term, err)
+	}
+	castVote(g, 9, "candidate")
+	if c, err := g.Get(keyLastVoteCand); !bytes.Equal(c, []byte("candidate")) || err != nil {
+		t.Errorf("candidate %q, %v", c, err)
+	}
+	if err := pin.check(e, "x"); err != nil {
+		t.Error(err)
 	}
 }
 
 func TestPinFindsAnotherStore(t *testing.T) {
 	dir := t.TempDir()
-	pin := Pin{Kind: Bolt, UUID: fsm.UUID{1}, Format: Format}
-	if err := makeStore(dir, pin, hclog.NewNullLogger()); err != nil {
+	pin := Pin{UUID: fsm.UUID{1}, Format: Format}
+	if err := makeStore(dir, pin); err != nil {
 		t.Fatal(err)
 	}
-	e, err := openEngine(Bolt, dir, false, hclog.NewNullLogger())
+	e, err := openEngine(dir, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,10 +182,8 @@ func TestPinFindsAnotherStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("a newer format", pin.check(e, "x"))
-	_, err = openEngine(Bolt, filepath.Join(dir, "elsewhere"), false, hclog.NewNullLogger())
+	_, err = openEngine(filepath.Join(dir, "elsewhere"), false)
 	refused("a missing store", err)
-	_, err = openEngine("rocks", dir, true, hclog.NewNullLogger())
-	refused("an unknown kind", err)
 }
 
 func TestLogSizeCountsAndForgets(t *testing.T) {

@@ -308,7 +308,7 @@ type ballot struct {
 
 func readBallot(dir string) (b ballot, err error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
-		Path:        raftstore.EnginePath(raftstore.Bolt, filepath.Join(dir, raftstore.DirName)),
+		Path:        filepath.Join(dir, raftstore.DirName, raftstore.BoltFileName),
 		BoltOptions: &bbolt.Options{Timeout: 2 * time.Second, ReadOnly: true},
 	})
 	if err != nil {

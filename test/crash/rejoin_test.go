@@ -36,7 +36,7 @@ func runRejoin(dir string) error {
 // commitJoinPlan opens the directory as a starting node does, and formats it as the active controller does.
 func commitJoinPlan(dir string) error {
 	logger := hclog.NewNullLogger()
-	d, err := identity.Open(identity.Config{NodeID: followerID, DataDir: dir, LogStore: raftstore.Bolt, Logger: logger, StoreLogger: logger})
+	d, err := identity.Open(identity.Config{NodeID: followerID, DataDir: dir, Logger: logger, StoreLogger: logger})
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/controller"
-	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/test/crash"
 )
 
@@ -60,7 +59,7 @@ func runNode(ctx context.Context, dir, name string, opened chan<- *quorum.Node) 
 	}
 	node, err := quorum.Open(quorum.Config{
 		NodeID: 100 + int32(name[1]-'0'), DataDir: filepath.Join(dir, name), Advertised: quorum.Endpoint{Host: name, Port: 9093},
-		Defaults: controller.KafkaDefaults(), Dial: dialNodes(dir), LogStore: raftstore.Kind(os.Getenv("SKIFF_TEST_LOG_STORE")),
+		Defaults: controller.KafkaDefaults(), Dial: dialNodes(dir),
 	}, listener)
 	if err != nil {
 		return err

@@ -12,13 +12,12 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// TestLargeQuorumIsRecovered recovers a million partitions on raft-wal, first from a survivor and then from a broker. Run
+// TestLargeQuorumIsRecovered recovers a million partitions, first from a survivor and then from a broker. Run
 // it with `make bench-recover`; its figures are in docs/operate/performance.md.
 func TestLargeQuorumIsRecovered(t *testing.T) {
 	if os.Getenv("SKIFF_TEST_SCALE") != "1" {
 		t.Skip("SKIFF_TEST_SCALE is not set")
 	}
-	t.Setenv("SKIFF_RAFT_LOG_STORE", "wal")
 	run := func(want string, args ...string) {
 		began := time.Now()
 		out, err := exec.Command(harness.Binary(t), append(args, "--timeout", "3m")...).CombinedOutput()

@@ -24,7 +24,6 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/controller"
-	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // Command returns the command quorumd. Its errors carry exit codes.
@@ -134,7 +133,6 @@ func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Re
 		Peers:                  cfg.Peers,
 		Bootstrap:              cfg.BootstrapServers,
 		AutoJoin:               cfg.AutoJoin,
-		LogStore:               raftstore.Kind(cfg.LogStore),
 		Multiplier:             cfg.Multiplier,
 		SnapshotBytes:          cfg.SnapshotBytes,
 		SnapshotInterval:       cfg.SnapshotInterval,
