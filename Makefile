@@ -274,11 +274,11 @@ bench-diff: ## compare bin/bench.old with bin/bench.new
 
 .PHONY: bench-kafka
 bench-kafka: ## run Kafka's own metadata code and ours side by side for ten minutes (ROUNDS=3; needs a JDK and mvn)
-	cmd/skiff/bench/metadata-vs-kafka.sh $(ROUNDS)
+	test/bench/metadata-vs-kafka.sh $(ROUNDS)
 
 .PHONY: bench-brokers
 bench-brokers: ## compare produce, consume and latency with Apache Kafka, six minutes a round (ROUNDS=3, DURABLE=1, SHORT=1; needs java and mvn)
-	cmd/skiff/bench/brokers-vs-kafka.sh $(ROUNDS)
+	test/bench/brokers-vs-kafka.sh $(ROUNDS)
 
 .PHONY: bench-tls
 bench-tls: ## compare the servers' CPU time per GB with and without TLS, about a minute

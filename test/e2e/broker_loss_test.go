@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -43,14 +43,14 @@ func TestAKilledBrokerLosesItsLeaderships(t *testing.T) {
 }
 
 // viewsOfBrokers returns a metadata client for each broker, by broker id.
-func viewsOfBrokers(t *testing.T, cluster *harness.Cluster) map[int32]*bench.View {
+func viewsOfBrokers(t *testing.T, cluster *harness.Cluster) map[int32]*measure.View {
 	t.Helper()
-	views := map[int32]*bench.View{}
+	views := map[int32]*measure.View{}
 	for _, n := range cluster.Nodes() {
 		if n.Role != localcluster.Broker {
 			continue
 		}
-		view, err := bench.NewView(n.Addresses[0])
+		view, err := measure.NewView(n.Addresses[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func viewsOfBrokers(t *testing.T, cluster *harness.Cluster) map[int32]*bench.Vie
 }
 
 // awaitLeaderships waits until every broker knows the topic, and returns how many partitions a broker leads.
-func awaitLeaderships(t *testing.T, views map[int32]*bench.View, topic string, broker int32) (led int) {
+func awaitLeaderships(t *testing.T, views map[int32]*measure.View, topic string, broker int32) (led int) {
 	t.Helper()
 	harness.Eventually(t, patience, "every broker knows all leaders of "+topic, func() error {
 		for id, view := range views {
@@ -81,7 +81,7 @@ func awaitLeaderships(t *testing.T, views map[int32]*bench.View, topic string, b
 	return led
 }
 
-func notLedBy(t *testing.T, view *bench.View, topic string, broker int32) error {
+func notLedBy(t *testing.T, view *measure.View, topic string, broker int32) error {
 	t.Helper()
 	leaders, err := leadersOf(t, view, topic)
 	if err != nil {
@@ -96,7 +96,7 @@ func notLedBy(t *testing.T, view *bench.View, topic string, broker int32) error 
 }
 
 // leadersOf returns the leader of each partition of a topic. It fails if a partition has no leader.
-func leadersOf(t *testing.T, view *bench.View, topic string) (map[int32]int32, error) {
+func leadersOf(t *testing.T, view *measure.View, topic string) (map[int32]int32, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()

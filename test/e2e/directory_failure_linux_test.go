@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 	"github.com/skiffmq/skiff/test/records"
 )
@@ -198,7 +198,7 @@ func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string)
 }
 
 // partitionsOf returns the partitions of a topic from one broker's metadata.
-func partitionsOf(t *testing.T, view *bench.View, topic string) map[int32]kmsg.MetadataResponseTopicPartition {
+func partitionsOf(t *testing.T, view *measure.View, topic string) map[int32]kmsg.MetadataResponseTopicPartition {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -214,7 +214,7 @@ func partitionsOf(t *testing.T, view *bench.View, topic string) map[int32]kmsg.M
 }
 
 // awaitISRWithout waits until each partition has a leader and an ISR without the broker.
-func awaitISRWithout(t *testing.T, view *bench.View, topic string, partitions []int32, broker int32) {
+func awaitISRWithout(t *testing.T, view *measure.View, topic string, partitions []int32, broker int32) {
 	t.Helper()
 	harness.Eventually(t, patience, "the directory that failed is left", func() error {
 		all := partitionsOf(t, view, topic)

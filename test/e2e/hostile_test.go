@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 	"github.com/skiffmq/skiff/test/records"
 )
@@ -206,7 +206,7 @@ func footprints(t *testing.T, cluster *harness.Cluster) map[string]footprint {
 	t.Helper()
 	out := map[string]footprint{}
 	for _, n := range cluster.Nodes() {
-		usage, err := bench.ReadUsage(n.PID)
+		usage, err := measure.ReadUsage(n.PID)
 		if err != nil {
 			t.Fatal(err)
 		}

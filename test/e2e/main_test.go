@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -57,9 +57,9 @@ func createTopic(t *testing.T, c *harness.Cluster, name string, partitions int32
 }
 
 // viewOf asks one broker for its own metadata.
-func viewOf(t *testing.T, address string) *bench.View {
+func viewOf(t *testing.T, address string) *measure.View {
 	t.Helper()
-	view, err := bench.NewView(address)
+	view, err := measure.NewView(address)
 	if err != nil {
 		t.Fatal(err)
 	}

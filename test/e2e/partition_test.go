@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 	"github.com/skiffmq/skiff/test/records"
 )
@@ -40,7 +40,7 @@ type epochWatch struct {
 func watchEpochs(ctx context.Context, t *testing.T, cluster *harness.Cluster, topic string) *epochWatch {
 	w := &epochWatch{watch: records.NewWatch()}
 	for _, n := range cluster.Nodes() {
-		var view *bench.View
+		var view *measure.View
 		if n.Role == localcluster.Broker {
 			view = viewOf(t, n.Addresses[0])
 		}
@@ -59,7 +59,7 @@ func watchEpochs(ctx context.Context, t *testing.T, cluster *harness.Cluster, to
 	return w
 }
 
-func (w *epochWatch) look(ctx context.Context, cluster *harness.Cluster, n localcluster.Node, view *bench.View, topic string) {
+func (w *epochWatch) look(ctx context.Context, cluster *harness.Cluster, n localcluster.Node, view *measure.View, topic string) {
 	status, err := cluster.Status(n.Name)
 	if err != nil {
 		return // the next poll retries

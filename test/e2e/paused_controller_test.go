@@ -16,10 +16,10 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 	"github.com/skiffmq/skiff/test/records"
 )
@@ -89,7 +89,7 @@ func TestPausedControllerRespondsCorrectly(t *testing.T) {
 }
 
 // find looks up a topic as the last operation of its history.
-func find(t *testing.T, view *bench.View, name string) records.TopicOp {
+func find(t *testing.T, view *measure.View, name string) records.TopicOp {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

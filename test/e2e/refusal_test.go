@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -102,7 +102,7 @@ func TestMoreReplicasThanRegisteredBrokersAreRefused(t *testing.T) {
 	cluster := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	view, err := bench.NewView(cluster.BootstrapServers()[0])
+	view, err := measure.NewView(cluster.BootstrapServers()[0])
 	if err != nil {
 		t.Fatal(err)
 	}

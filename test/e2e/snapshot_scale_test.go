@@ -48,14 +48,14 @@ func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 	}
 	t.Logf("%s", out)
 	node := startQuorumd(t, 101)
-	measure(t, node, "snapshot", "verify", given)
-	measure(t, node, "snapshot", "restore", given, "--voters", node.String(), "--replace")
+	measureCommand(t, node, "snapshot", "verify", given)
+	measureCommand(t, node, "snapshot", "restore", given, "--voters", node.String(), "--replace")
 	node.awaitReady()
-	measure(t, node, "snapshot", "save", live, "--from", node.Address)
-	measure(t, node, "snapshot", "verify", live)
-	measure(t, node, "snapshot", "inspect", live)
-	measure(t, node, "snapshot", "top", live)
-	measure(t, node, "snapshot", "diff", live, live)
+	measureCommand(t, node, "snapshot", "save", live, "--from", node.Address)
+	measureCommand(t, node, "snapshot", "verify", live)
+	measureCommand(t, node, "snapshot", "inspect", live)
+	measureCommand(t, node, "snapshot", "top", live)
+	measureCommand(t, node, "snapshot", "diff", live, live)
 }
 
 // scaleBatch wraps records in a batch.
@@ -150,8 +150,8 @@ func peakResident(t testing.TB, pid int) int64 {
 	return kib << 10
 }
 
-// measure runs the tool and checks its duration and memory. A slow command must print progress.
-func measure(t *testing.T, node *quorumd, args ...string) {
+// measureCommand runs the tool and checks its duration and memory. A slow command must print progress.
+func measureCommand(t *testing.T, node *quorumd, args ...string) {
 	t.Helper()
 	cmd := exec.Command(harness.Binary(t), args...)
 	var stdout, stderr bytes.Buffer

@@ -85,14 +85,15 @@ var layers = []string{
 	"cmd/localcluster/netns",
 	"cmd/skiff/output",
 	"cmd/localcluster",
-	"cmd/skiff/bench",
-	"cmd/skiff/bench/load",
 	"cmd/skiff/explain",
 	"cmd/skiff/command",
 	"cmd/skiff",
 
 	"skifftest",
 
+	"test/bench/measure",
+	"test/bench/load",
+	"test/bench",
 	"test/sim",
 	"test/records",
 	"test/harness",

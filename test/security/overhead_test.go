@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -82,7 +82,7 @@ func overheadRound(b *testing.B, c *harness.Cluster, topic string) (produce, fet
 
 func serverSeconds(b *testing.B, c *harness.Cluster) (seconds float64) {
 	for _, n := range c.Nodes() {
-		usage, err := bench.ReadUsage(n.PID)
+		usage, err := measure.ReadUsage(n.PID)
 		if err != nil {
 			b.Fatal(err)
 		}

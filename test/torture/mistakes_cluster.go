@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -155,7 +155,7 @@ func (c *operatedCluster) checkHealthy(ctx context.Context) error {
 	if err := c.checkNodes(ctx); err != nil {
 		return err
 	}
-	view, err := bench.NewView(c.brokers[0].address)
+	view, err := measure.NewView(c.brokers[0].address)
 	if err != nil {
 		return err
 	}

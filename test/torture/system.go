@@ -12,7 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -30,7 +30,7 @@ type system struct {
 	cluster *harness.Cluster
 	control *localcluster.Client
 	nodes   []localcluster.Node // names and addresses; the method node returns the current state
-	views   map[string]*bench.View
+	views   map[string]*measure.View
 	topic   string
 	wires   netns.Network // if wired
 	wired   bool          // nodes have namespaces of their own
@@ -39,7 +39,7 @@ type system struct {
 }
 
 func newSystem(ctx context.Context, cluster *harness.Cluster, topic string, disks map[string]*harness.Disk) (*system, error) {
-	s := &system{cluster: cluster, topic: topic, disks: disks, views: map[string]*bench.View{}}
+	s := &system{cluster: cluster, topic: topic, disks: disks, views: map[string]*measure.View{}}
 	var err error
 	if s.control, err = localcluster.NewClient(cluster.Dir()); err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func newSystem(ctx context.Context, cluster *harness.Cluster, topic string, disk
 	}
 	s.wires, s.wired = state.Wires()
 	for _, n := range s.ofRole(localcluster.Broker) {
-		if s.views[n.Name], err = bench.NewView(n.Addresses[0], s.cluster.KafkaOptions()...); err != nil {
+		if s.views[n.Name], err = measure.NewView(n.Addresses[0], s.cluster.KafkaOptions()...); err != nil {
 			return nil, err
 		}
 	}

@@ -43,7 +43,7 @@ func Command() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
-	root.AddCommand(upCommand(), nodeCommand(), quorumCommand(), brokerCommand(), topicCommand(), groupCommand(), reassignCommand(), electCommand(), featureCommand(), quotaCommand(), aclCommand(), tokenCommand(), snapshotCommand(), logCommand(), historyCommand(), explainCommand(), benchCommand(), configCommand(), versionCommand())
+	root.AddCommand(upCommand(), nodeCommand(), quorumCommand(), brokerCommand(), topicCommand(), groupCommand(), reassignCommand(), electCommand(), featureCommand(), quotaCommand(), aclCommand(), tokenCommand(), snapshotCommand(), logCommand(), historyCommand(), explainCommand(), configCommand(), versionCommand())
 	root.AddCommand(containerCommand(), healthCommand(), doctorCommand())
 	root.AddCommand(pkiCommand(), userCommand(), securityCommand())
 	root.AddCommand(daemons()...)

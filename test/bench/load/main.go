@@ -35,7 +35,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 )
 
 func main() {
@@ -54,7 +54,7 @@ type options struct {
 	prefix    string
 	durable   bool
 	brokers   []string
-	processes []bench.Process
+	processes []measure.Process
 
 	partitions, replicas int
 	recordBytes          int
@@ -152,7 +152,7 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 // find sets the broker addresses and the server processes, from `skiff up` or from the flags.
 func (o *options) find(ctx context.Context, data, brokers, pids string) error {
 	if data != "" {
-		cluster, err := bench.Attach(data)
+		cluster, err := measure.Attach(data)
 		if err != nil {
 			return err
 		}
@@ -171,7 +171,7 @@ func (o *options) find(ctx context.Context, data, brokers, pids string) error {
 		if err != nil {
 			return fmt.Errorf("-pids: %q is not a process id", text)
 		}
-		o.processes = append(o.processes, bench.Process{Name: text, PID: pid})
+		o.processes = append(o.processes, measure.Process{Name: text, PID: pid})
 	}
 	return nil
 }

@@ -15,7 +15,7 @@
 #   BIN=DIR          use the skiff and load binaries in DIR instead of building them
 #   PORT=29192       first of Kafka's four ports
 set -euo pipefail
-cd "$(dirname "$0")/../../.."
+cd "$(dirname "$0")/../.."
 rounds=${1:-2} port=${PORT:-29192}
 # Each phase starts new clusters, because a load slows down the next one. Even idle, a topic of 1,000 partitions delays
 # every fetch of Kafka's followers. And large batches leave the page cache full.
@@ -133,7 +133,7 @@ measure() { # measure kafka|skiff PHASE
 	stop_cluster
 }
 
-[[ -n ${BIN:-} ]] || go build -o "$bin/" ./cmd/skiff ./cmd/skiff/bench/load
+[[ -n ${BIN:-} ]] || go build -o "$bin/" ./cmd/skiff ./test/bench/load
 [[ -n ${KAFKA_LIBS:-} ]] || mvn -q -B -f test/conformance/testdata/pom.xml dependency:copy-dependencies \
 	-DincludeScope=runtime -DoutputDirectory="$libs"
 echo "$(basename "$libs"/kafka_2.*.jar .jar), Skiff $(git describe --tags --always --dirty), $(nproc) cores," \

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/test/bench/measure"
 )
 
 const (
@@ -177,10 +177,10 @@ func (l *loader) measure(ctx context.Context, w workload) (result, error) {
 }
 
 // usage returns the total resource use of all server processes.
-func (l *loader) usage() (bench.Usage, error) {
-	var sum bench.Usage
+func (l *loader) usage() (measure.Usage, error) {
+	var sum measure.Usage
 	for _, p := range l.processes {
-		u, err := bench.ReadUsage(p.PID)
+		u, err := measure.ReadUsage(p.PID)
 		if err != nil {
 			return sum, err
 		}

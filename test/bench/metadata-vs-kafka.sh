@@ -4,7 +4,7 @@
 # mvn and a JDK of 17 or later, 6 GB of free memory and, with two free cores, about ten minutes. KAFKA_JVM_OPTS overrides the flags of
 # the JVM.
 set -euo pipefail
-cd "$(dirname "$0")/../../.."
+cd "$(dirname "$0")/../.."
 rounds=${1:-3}
 # The JVM flags that Kafka 4.1's documentation recommends, plus a pre-touched heap, because a page fault costs more than
 # some of the measured operations.
@@ -18,7 +18,7 @@ version=$(javac -version 2>&1 | grep -oE '[0-9]+' | head -n 1)
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mvn -q -B -f cmd/skiff/bench/kafka/pom.xml compile dependency:copy-dependencies -Dout="$work/kafka" -DincludeScope=runtime \
+mvn -q -B -f test/bench/kafka/pom.xml compile dependency:copy-dependencies -Dout="$work/kafka" -DincludeScope=runtime \
 	-DoutputDirectory="$work/libs" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
 go test -c -o "$work/fsm" ./fsm
 go test -c -o "$work/controller" ./quorum/controller

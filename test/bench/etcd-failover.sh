@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The etcd equivalent of `skiff bench failover`. Starts three members on loopback, kills the leader with SIGKILL, and measures the
+# The etcd equivalent of `go run ./test/bench failover`. Starts three members on loopback, kills the leader with SIGKILL, and measures the
 # time until the next put is committed, N times (default 20). Needs etcd and etcdctl (Debian: etcd-server, etcd-client).
 # Each put starts an etcdctl process, which adds a few milliseconds to every result.
 set -euo pipefail
