@@ -161,7 +161,7 @@ func TestARecordIsReadPastAHole(t *testing.T) {
 		offset, upTo, first, next int64
 		maxBytes                  int
 	}{{0, 21, 19, 20, 1}, {7, 21, 19, 20, 61}, {7, 21, 19, 20, 1000}, {0, 19, 0, 19, 1000}, {19, 21, 19, 20, 1}, {20, 21, 20, 21, 1}} {
-		info, err := k.l.ReadRecords(row.offset, row.maxBytes, row.upTo, true)
+		info, err := k.l.ReadWith(partlog.ReadRequest{Offset: row.offset, MaxBytes: row.maxBytes, UpTo: row.upTo, MinOneBatch: true, SkipEmpty: true})
 		if err != nil || info.FirstOffset != row.first || info.NextOffset != row.next || firstOf(info.Records) != row.first {
 			t.Errorf("%+v: got %d to %d, %v", row, info.FirstOffset, info.NextOffset, err)
 		}
@@ -182,7 +182,7 @@ func TestClientsGetNoEmptyBatches(t *testing.T) {
 	mustClean(t, k.l, policy(k.l))
 	for _, upTo := range []int64{2, 4, 5, 7, k.l.EndOffset()} {
 		for offset := int64(0); offset < upTo; {
-			info, err := k.l.ReadRecords(offset, 1000, upTo, true)
+			info, err := k.l.ReadWith(partlog.ReadRequest{Offset: offset, MaxBytes: 1000, UpTo: upTo, MinOneBatch: true, SkipEmpty: true})
 			if err != nil || info.NextOffset <= offset {
 				t.Fatalf("read at %d: %+v, %v", offset, info, err)
 			}

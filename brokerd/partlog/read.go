@@ -24,27 +24,21 @@ func (l *Log) Read(offset int64, maxBytes int, upTo int64, minOneBatch bool) (Re
 	return l.ReadWith(ReadRequest{Offset: offset, MaxBytes: maxBytes, UpTo: upTo, MinOneBatch: minOneBatch})
 }
 
-// ReadRecords is Read for consumers. It omits the empty batches that compaction leaves, because some clients (kafka-go)
-// fail on two in a row. If only empty batches are left before upTo, it returns one of them so that the consumer can
-// advance.
-func (l *Log) ReadRecords(offset int64, maxBytes int, upTo int64, minOneBatch bool) (ReadInfo, error) {
-	return l.ReadWith(ReadRequest{Offset: offset, MaxBytes: maxBytes, UpTo: upTo, MinOneBatch: minOneBatch, SkipEmpty: true})
-}
-
 // ReadRequest describes a read. See Read for the first four fields.
 type ReadRequest struct {
 	Offset      int64
 	MaxBytes    int
 	UpTo        int64
 	MinOneBatch bool
-	// SkipEmpty leaves out batches without records, as ReadRecords does.
+	// SkipEmpty is for consumers. It omits the empty batches that compaction leaves, because some clients (kafka-go) fail on
+	// two in a row. If only empty batches are left before UpTo, the read returns one of them so that the consumer can advance.
 	SkipEmpty bool
 	// Buffer returns the memory to read into, with a length between least and most. It must not block. If it returns nil,
 	// the read returns no records. If Buffer is nil, the read allocates.
 	Buffer func(least, most int) []byte
 }
 
-// ReadWith is the general form of Read and ReadRecords. It lets the caller supply the memory.
+// ReadWith is the general form of Read. It lets the caller supply the memory.
 //
 // With SkipEmpty, a read can consist only of empty batches. It then reads on instead of returning them, because
 // librdkafka treats repeated responses without records as a record that is too large (ADR 0041).

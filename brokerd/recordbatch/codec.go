@@ -2,7 +2,6 @@ package recordbatch
 
 import (
 	"fmt"
-	"strings"
 )
 
 // Codec is a compression type. The values are those of the batch attributes.
@@ -28,13 +27,3 @@ func (c Codec) String() string {
 }
 
 func (c Codec) known() bool { return c >= CodecNone && c <= CodecZstd }
-
-// ParseCodec parses a codec name such as "gzip".
-func ParseCodec(name string) (Codec, error) {
-	for i, known := range codecNames {
-		if name == known {
-			return Codec(i), nil
-		}
-	}
-	return CodecNone, fmt.Errorf("%w: %q, want one of %s", ErrUnsupportedCodec, name, strings.Join(codecNames[:], ", "))
-}

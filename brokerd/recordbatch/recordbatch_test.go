@@ -263,14 +263,10 @@ func TestAppendTimeIsEveryRecordsTime(t *testing.T) {
 }
 
 func TestCodecNamesAreKafkas(t *testing.T) {
-	for codec := CodecNone; codec <= CodecZstd; codec++ {
-		got, err := ParseCodec(codec.String())
-		if err != nil || got != codec {
-			t.Fatalf("%s: %v %v", codec, got, err)
+	for codec, want := range []string{"none", "gzip", "snappy", "lz4", "zstd", "codec(5)"} {
+		if got := Codec(codec).String(); got != want {
+			t.Errorf("codec %d is %q, want %q", codec, got, want)
 		}
-	}
-	if _, err := ParseCodec("brotli"); !errors.Is(err, ErrUnsupportedCodec) {
-		t.Fatal(err)
 	}
 }
 

@@ -89,15 +89,3 @@ func parseProtocols(s string) (map[string]string, error) {
 	}
 	return protocols, nil
 }
-
-// Advertise replaces each port 0 with the port that the listener was bound to.
-func Advertise(advertised []Listener, bound func(name string) uint16) []Listener {
-	list := make([]Listener, len(advertised))
-	for i, l := range advertised {
-		if l.Port == 0 {
-			l.Port = bound(l.Name)
-		}
-		list[i] = l
-	}
-	return list
-}

@@ -152,9 +152,8 @@ func TestEmptyHostIsAdvertisedByName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	result := Advertise(b.Advertised, func(string) uint16 { return 4242 })
-	if result[0].String() != "PLAINTEXT://here.example:4242" {
-		t.Errorf("advertised %v", result)
+	if b.Advertised[0].String() != "PLAINTEXT://here.example:0" {
+		t.Errorf("advertised %v", b.Advertised)
 	}
 	in := brokerFlags(flagged("listeners", "PLAINTEXT://:0"))
 	in.Hostname = func() (string, error) { return "", errors.New("no name") }

@@ -199,7 +199,7 @@ func TestBalancingCanBeTurnedOff(t *testing.T) {
 	w.up(1)
 	w.up(2)
 	w.create("foo", []int32{1, 2})
-	commit(w, FenceBroker(w.img, w.env, 1, reason("test", "test")), nil)
+	commit(w, fenceBroker(w.img, w.env, 1, reason("test", "test")), nil)
 	b, _ := w.img.Broker(1)
 	w.heartbeat(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: b.Epoch, MetadataOffset: b.Epoch})
 	topic, _ := w.img.TopicByName("foo")

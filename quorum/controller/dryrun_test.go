@@ -136,7 +136,7 @@ func TestDryRunOfUnregisterNamesTheRecords(t *testing.T) {
 	w.up(2)
 	w.create("alone", []int32{1})
 	w.create("copied", []int32{1, 2})
-	commit(w, FenceBroker(w.img, w.env, 1, reason("broker_process_gone", "it has stopped")), nil)
+	commit(w, fenceBroker(w.img, w.env, 1, reason("broker_process_gone", "it has stopped")), nil)
 	said := valuesOf(w, UnregisterBroker, &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
 	if want := "alone-0: only broker 1 has all records; they are lost if it starts again with an empty disk"; len(said) != 2 || said[1] != want {
 		t.Errorf("got %q, want %q", said, want)

@@ -146,7 +146,7 @@ func (s *rolling) stop(id int32, clean bool) {
 	if clean {
 		s.beat(id, false, func(r *controllerv1.SessionRequest) { r.WantShutDown = true })
 	}
-	d := FenceBroker(s.img, s.env, id, reason("stopped", "it stopped"))
+	d := fenceBroker(s.img, s.env, id, reason("stopped", "it stopped"))
 	s.apply(d.Batches, d.Update)
 	s.down[id] = true
 }

@@ -4,6 +4,10 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 // A session expires only after its timeout has passed. Setting the clock back must not expire it.
@@ -34,7 +38,7 @@ func TestAClaimGrantsEveryBrokerASession(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	fenced := w.up(2)
-	commit(w, FenceBroker(w.img, w.env, 2, reason("test", "test")), nil)
+	commit(w, fenceBroker(w.img, w.env, 2, reason("test", "test")), nil)
 	later := w.env.Now.Add(time.Hour)
 	w.liveness.Reset(w.img, later)
 	if got := w.liveness.Expired(w.img, later.Add(9*time.Second)); len(got) != 0 {
@@ -140,5 +144,20 @@ func TestCloneIsIndependent(t *testing.T) {
 	}
 	if _, ok := c.LastContact(2); ok {
 		t.Error("the copy got a broker")
+	}
+}
+
+// fenceBroker fences one broker, with the given reason. It does nothing if the broker is already fenced.
+func fenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Decision[struct{}] {
+	b, ok := img.Broker(id)
+	if !ok {
+		return refuse[struct{}](controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED, "broker %d is not registered", id)
+	}
+	if b.Fenced {
+		return Decision[struct{}]{}
+	}
+	return Decision[struct{}]{
+		Batches: env.splitBatches(img, why, env.fence(img, []*fsm.Broker{b})),
+		Update:  clearShutdowns([]int32{id}),
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
-	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -76,21 +75,6 @@ func (e *Env) expiryReason(brokers []*fsm.Broker) *metadatav1.Reason {
 		parts = append(parts, fmt.Sprintf("broker %d sent no heartbeat for %.1f s", b.ID, silent))
 	}
 	return reason("session_expired", "%s (session timeout %s)", strings.Join(parts, ", "), e.Liveness.SessionTimeout())
-}
-
-// FenceBroker fences one broker, with the given reason. It does nothing if the broker is already fenced.
-func FenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Decision[struct{}] {
-	b, ok := img.Broker(id)
-	if !ok {
-		return refuse[struct{}](controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED, "broker %d is not registered", id)
-	}
-	if b.Fenced {
-		return Decision[struct{}]{}
-	}
-	return Decision[struct{}]{
-		Batches: env.splitBatches(img, why, env.fence(img, []*fsm.Broker{b})),
-		Update:  clearShutdowns([]int32{id}),
-	}
 }
 
 // FenceRefused fences the brokers that refused a probe and returns their ids. It skips a broker that has sent a

@@ -251,7 +251,7 @@ func contains(ids []int32, id int32) bool {
 
 func (w *world) cmdFence(d *datadriven.TestData) string {
 	why := reason("broker_process_gone", "broker %s refuses connections", d.CmdArgs[0].Key)
-	return commit(w, FenceBroker(w.img, w.env, toID(w.t, d.CmdArgs[0].Key), why), nil)
+	return commit(w, fenceBroker(w.img, w.env, toID(w.t, d.CmdArgs[0].Key), why), nil)
 }
 
 func (w *world) cmdUnregister(d *datadriven.TestData) string {
