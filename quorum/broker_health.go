@@ -23,7 +23,8 @@ const readsMax = 16
 // healthService implements the HealthService (ADR 0087).
 type healthService struct {
 	quorumv1.UnimplementedHealthServiceServer
-	m *member
+	image     func() *fsm.Image
+	sendImage imageSender
 	// reads is the semaphore of ReadMetadata.
 	reads chan struct{}
 
@@ -37,8 +38,8 @@ type receivedHealth struct {
 	at     time.Time
 }
 
-func newHealthService(m *member) *healthService {
-	return &healthService{m: m, reads: make(chan struct{}, readsMax), latest: map[int32]receivedHealth{}}
+func newHealthService(image func() *fsm.Image, send imageSender) *healthService {
+	return &healthService{image: image, sendImage: send, reads: make(chan struct{}, readsMax), latest: map[int32]receivedHealth{}}
 }
 
 // ReportHealth stores the report of a registered broker.
@@ -46,7 +47,7 @@ func (s *healthService) ReportHealth(_ context.Context, req *quorumv1.ReportHeal
 	if size := proto.Size(req.GetHealth()); size > client.HealthBytesMax {
 		return nil, status.Errorf(codes.InvalidArgument, "the report has %d bytes; the limit is %d", size, client.HealthBytesMax)
 	}
-	img := s.m.machine.image.Load()
+	img := s.image()
 	if img == nil {
 		return nil, answerUnformatted(nil, nil)
 	}
@@ -64,7 +65,7 @@ func (s *healthService) ReportHealth(_ context.Context, req *quorumv1.ReportHeal
 
 // ListHealth returns the latest report of each registered broker.
 func (s *healthService) ListHealth(context.Context, *quorumv1.ListHealthRequest) (*quorumv1.ListHealthResponse, error) {
-	img := s.m.machine.image.Load()
+	img := s.image()
 	if img == nil {
 		return nil, answerUnformatted(nil, nil)
 	}
@@ -81,7 +82,7 @@ func (s *healthService) ListHealth(context.Context, *quorumv1.ListHealthRequest)
 
 // ReadMetadata streams the public part of an image.
 func (s *healthService) ReadMetadata(req *quorumv1.ReadMetadataRequest, stream grpc.ServerStreamingServer[quorumv1.ReadMetadataResponse]) error {
-	return s.m.sendImage(stream.Context(), s.reads, req.GetAsOf(), func(img *fsm.Image, save *snapshotSave) error {
+	return s.sendImage(stream.Context(), s.reads, req.GetAsOf(), func(img *fsm.Image, save *snapshotSave) error {
 		return save.write(img.Public(), func(piece []byte) error { return stream.Send(&quorumv1.ReadMetadataResponse{Data: piece}) })
 	})
 }

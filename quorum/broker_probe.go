@@ -19,9 +19,9 @@ var errLinkLocal = errors.New("link-local addresses are not probed")
 // dialBroker connects to a broker's listener to probe whether it is alive (ADR 0021). It refuses link-local addresses,
 // because any client of the quorum port can register an address. In a cloud, 169.254.169.254 hands out the machine's
 // credentials.
-func (m *member) dialBroker(ctx context.Context, address string) (net.Conn, error) {
-	if m.cfg.Dial != nil {
-		return m.cfg.Dial(ctx, address)
+func (c Config) dialBroker(ctx context.Context, address string) (net.Conn, error) {
+	if c.Dial != nil {
+		return c.Dial(ctx, address)
 	}
 	d := net.Dialer{Control: refuseLinkLocal}
 	return d.DialContext(ctx, "tcp", address)

@@ -7,9 +7,9 @@ import (
 )
 
 func TestLinkLocalAddressesAreNotProbed(t *testing.T) {
-	m := new(member)
+	var cfg Config
 	for _, address := range []string{"169.254.169.254:80", "[::ffff:169.254.169.254]:80", "[fe80::1%lo]:80"} {
-		if _, err := m.dialBroker(t.Context(), address); !errors.Is(err, errLinkLocal) {
+		if _, err := cfg.dialBroker(t.Context(), address); !errors.Is(err, errLinkLocal) {
 			t.Errorf("%s: %v", address, err)
 		}
 	}
@@ -18,7 +18,7 @@ func TestLinkLocalAddressesAreNotProbed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	conn, err := m.dialBroker(t.Context(), listener.Addr().String())
+	conn, err := cfg.dialBroker(t.Context(), listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

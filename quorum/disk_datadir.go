@@ -23,7 +23,7 @@ func (n *Node) watchDataDir(lock disk.PathWatch) {
 		}
 		m, err := n.member.Load(), lock.Check()
 		if err == nil && m != nil {
-			err = m.store.CheckPath()
+			err = m.raft.store.CheckPath()
 		}
 		if m != n.member.Load() {
 			continue // a recovery has stopped the member, and may have moved its store
@@ -32,7 +32,7 @@ func (n *Node) watchDataDir(lock disk.PathWatch) {
 			continue // the store's watchdog handles a hung disk
 		}
 		if m != nil {
-			m.layer.Silence()
+			m.raft.layer.Silence()
 		}
 		n.fail(exit.Broken("mount the volume or put the directory back, then start the node; if the disk is lost, run `skiff quorum status` for the next step",
 			"the data directory %s of quorum node %d is gone: %w", n.cfg.DataDir, n.cfg.NodeID, err))

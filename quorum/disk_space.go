@@ -32,7 +32,10 @@ const (
 // disk transfers leadership to a voter that has space. If there is no such voter, it deletes its reserve file and
 // rejects requests that would grow the metadata.
 type diskSpace struct {
-	m *member
+	*local
+	raft      *raftNode
+	peers     *peers
+	transfers *transfers
 	// low is true while the disk is nearly full.
 	low atomic.Bool
 	// deletesOnly is true while this node leads with a nearly full disk.
@@ -58,41 +61,41 @@ func isLow(was bool, free, low int64) bool { return free < low || was && free < 
 
 // run checks the free space until the member stops.
 func (d *diskSpace) run() {
-	if d.m.cfg.FreeBytesLow <= 0 {
+	if d.cfg.FreeBytesLow <= 0 {
 		return
 	}
 	for {
 		d.check()
-		if !d.m.sleep(spaceCheckInterval) {
+		if !d.sleep(spaceCheckInterval) {
 			return
 		}
 	}
 }
 
 func (d *diskSpace) check() {
-	free, total, err := d.m.cfg.space(d.m.cfg.DataDir)
+	free, total, err := d.cfg.space(d.cfg.DataDir)
 	if err != nil {
 		if !d.unknown {
-			d.m.logger.Error("could not check free disk space", "error", err)
+			d.logger.Error("could not check free disk space", "error", err)
 		}
 		d.unknown = true
 		return
 	}
 	d.unknown = false
-	low := lowThreshold(d.m.cfg.FreeBytesLow, total)
+	low := lowThreshold(d.cfg.FreeBytesLow, total)
 	is := isLow(d.low.Load(), free, low)
 	if d.low.Swap(is) != is {
 		event := "disk space is low"
 		if !is {
 			event = "disk space is no longer low"
 		}
-		d.m.logger.Warn(event, "free_bytes", free, "threshold_bytes", low, "dir", d.m.cfg.DataDir)
+		d.logger.Warn(event, "free_bytes", free, "threshold_bytes", low, "dir", d.cfg.DataDir)
 	}
 	switch {
 	case !is:
 		d.deletesOnly.Store(false)
 		d.ensureReserve(min(reserveBytesMax, low/2))
-	case d.m.raft.State() == raft.Leader:
+	case d.raft.State() == raft.Leader:
 		d.relieveLeader()
 	default:
 		d.deletesOnly.Store(false)
@@ -103,20 +106,20 @@ func (d *diskSpace) check() {
 func (d *diskSpace) relieveLeader() {
 	to, ok := d.voterWithSpace()
 	if ok {
-		if err := d.m.transfer(&to); err != nil {
-			d.m.logger.Warn("disk is nearly full; leadership transfer failed", "node", to.NodeID, "error", err)
+		if err := d.transfers.transfer(&to); err != nil {
+			d.logger.Warn("disk is nearly full; leadership transfer failed", "node", to.NodeID, "error", err)
 			return
 		}
-		d.m.logger.Info("disk is nearly full; transferred leadership", "node", to.NodeID)
+		d.logger.Info("disk is nearly full; transferred leadership", "node", to.NodeID)
 		return
 	}
 	if d.deletesOnly.Swap(true) {
 		return
 	}
-	d.m.logger.Error("disk is nearly full and no other voter can take over; accepting only deletions",
-		"dir", d.m.cfg.DataDir, "fix", "free disk space on the quorum nodes, or delete topics")
+	d.logger.Error("disk is nearly full and no other voter can take over; accepting only deletions",
+		"dir", d.cfg.DataDir, "fix", "free disk space on the quorum nodes, or delete topics")
 	if err := os.Remove(d.reservePath()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		d.m.logger.Error("could not delete the reserve file", "error", err)
+		d.logger.Error("could not delete the reserve file", "error", err)
 	}
 }
 
@@ -125,10 +128,10 @@ func (d *diskSpace) refusal() string {
 	if !d.deletesOnly.Load() {
 		return ""
 	}
-	return fmt.Sprintf("the disk of quorum node %d is nearly full and no other node can take over, so only deletions are accepted; free disk space, or delete topics and run `skiff broker purge`", d.m.self.NodeID)
+	return fmt.Sprintf("the disk of quorum node %d is nearly full and no other node can take over, so only deletions are accepted; free disk space, or delete topics and run `skiff broker purge`", d.self.NodeID)
 }
 
-func (d *diskSpace) reservePath() string { return filepath.Join(d.m.cfg.DataDir, reserveFile) }
+func (d *diskSpace) reservePath() string { return filepath.Join(d.cfg.DataDir, reserveFile) }
 
 // ensureReserve creates the reserve file if it is missing. The next check retries after a failure.
 func (d *diskSpace) ensureReserve(size int64) {
@@ -136,7 +139,7 @@ func (d *diskSpace) ensureReserve(size int64) {
 		return
 	}
 	if err := writeReserve(d.reservePath(), size); err != nil {
-		d.m.logger.Debug("could not write the reserve file", "error", err)
+		d.logger.Debug("could not write the reserve file", "error", err)
 	}
 }
 
@@ -161,11 +164,11 @@ func writeReserve(path string, size int64) (err error) {
 // voterWithSpace returns the most up-to-date other voter that is ready and has free space.
 func (d *diskSpace) voterWithSpace() (best transport.PeerID, ok bool) {
 	var bestIndex uint64
-	for _, peer := range d.m.voters() {
-		if peer == d.m.self {
+	for _, peer := range d.raft.voters() {
+		if peer == d.self {
 			continue
 		}
-		found, err := d.m.find(d.m.ctx, peer)
+		found, err := d.peers.find(d.ctx, peer)
 		if s := found.status; err != nil || s.GetDiskLow() || !s.GetReady() {
 			continue
 		}

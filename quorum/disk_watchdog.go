@@ -3,6 +3,7 @@ package quorum
 import (
 	"fmt"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -26,6 +27,11 @@ const (
 
 // watchdog detects a stalled Raft store. It counts the ticks during which the oldest operation does not finish.
 type watchdog struct {
+	*local
+	raft *raftNode
+	// stall is the store operation that is hanging, or nil.
+	stall atomic.Pointer[raftstore.Operation]
+	// id and ticks are owned by run.
 	id    uint64
 	ticks int
 }
@@ -40,48 +46,47 @@ func (w *watchdog) tick(oldest uint64) (stalled bool) {
 	return w.ticks >= stallTicks
 }
 
-// watchStore runs the watchdog and adjusts the election timeout until the member stops.
-func (m *member) watchStore() {
+// run runs the watchdog and adjusts the election timeout until the member stops.
+func (w *watchdog) run() {
 	ticker := time.NewTicker(stallTick)
 	defer ticker.Stop()
-	var dog watchdog
 	for {
 		select {
 		case <-ticker.C:
-		case <-m.ctx.Done():
+		case <-w.ctx.Done():
 			return
 		}
-		m.adjustElectionTimeout()
-		id, op := m.store.Oldest()
-		if !dog.tick(id) {
-			m.recovered()
+		w.adjustElectionTimeout()
+		id, op := w.raft.store.Oldest()
+		if !w.tick(id) {
+			w.recovered()
 			continue
 		}
-		m.stalled(op)
+		w.stalled(op)
 	}
 }
 
 // stalled is called at every tick of a stall.
-func (m *member) stalled(op raftstore.Operation) {
-	if m.stall.Swap(&op) == nil {
-		m.logger.Error("raft store stalled", "operation", op.What, "since", op.Since.UTC().Format(time.RFC3339Nano),
-			"leading", m.raft.State() == raft.Leader, "stacks", stacks())
+func (w *watchdog) stalled(op raftstore.Operation) {
+	if w.stall.Swap(&op) == nil {
+		w.logger.Error("raft store stalled", "operation", op.What, "since", op.Since.UTC().Format(time.RFC3339Nano),
+			"leading", w.raft.State() == raft.Leader, "stacks", stacks())
 	}
-	if m.raft.State() == raft.Leader {
-		m.node.fail(exit.Broken("check the disk that holds "+m.cfg.DataDir+", then restart the node",
+	if w.raft.State() == raft.Leader {
+		w.fail(exit.Broken("check the disk that holds "+w.cfg.DataDir+", then restart the node",
 			"the leader's disk is not responding: %s in the raft store has not returned for %d checks, %s apart", op.What, stallTicks, stallTick))
 	}
 }
 
-func (m *member) recovered() {
-	if op := m.stall.Swap(nil); op != nil {
-		m.logger.Info("raft store recovered", "operation", op.What, "duration", time.Since(op.Since).String())
+func (w *watchdog) recovered() {
+	if op := w.stall.Swap(nil); op != nil {
+		w.logger.Info("raft store recovered", "operation", op.What, "duration", time.Since(op.Since).String())
 	}
 }
 
-// stallReason describes the current stall, or returns "".
-func (m *member) stallReason() string {
-	op := m.stall.Load()
+// reason describes the current stall, or returns "".
+func (w *watchdog) reason() string {
+	op := w.stall.Load()
 	if op == nil {
 		return ""
 	}

@@ -6,11 +6,33 @@
 // A [Node] with an empty directory serves only the calls needed for init and restore. Package identity then records its
 // cluster, and the node starts a member: Raft and everything built on it. Later starts create the member directly.
 //
+// # Files
+//
+// member.go creates the parts and connects them. Each part owns its state, and lists what it uses (ADR 0100). The name
+// of a file begins with its subject:
+//
+//	node, config           the Node, its settings and Raft's; service and server are its gRPC side
+//	raft_*                 Raft with its store and transport; who the members and the leader are
+//	proposer, statemachine entries into the log and out of it
+//	election_*             the election timeout; fast failover after a kill
+//	leadership*            starting and stopping the controller; leadership transfer
+//	peers*                 addresses of the members: finding, registering, changing, proving; exit of a removed node
+//	voters*                adding, replacing and removing voters; auto-join
+//	snapshot_*             when Raft snapshots are taken; download and archive
+//	rollback*              detecting that all disks went back in time
+//	restore_*, recovery_*  this node's side of a restore and a recovery
+//	successor*             a restore or a recovery has replaced this quorum
+//	disk_*                 a full disk, a hung disk, a deleted data directory
+//	broker_*               probes of brokers, and their health reports
+//	status*, metrics*      Status, /readyz and Prometheus
+//
+// history, featurelevel, kafkaport and tls* connect the features of those names.
+//
 // # Concurrency
 //
-// member.run starts the background goroutines, and docs/internals/goroutines.md lists them. Images are immutable. Only Raft's FSM
-// goroutine stores the pointer to the current one, and any goroutine may load it. No mutex is held across a wait, a
-// disk sync or a network call.
+// member.run starts the background goroutines, and docs/internals/goroutines.md lists them. Images are immutable.
+// Only Raft's FSM goroutine stores the pointer to the current one, and any goroutine may load it. No mutex is held
+// across a wait, a disk sync or a network call.
 //
 // # Exit codes
 //

@@ -97,35 +97,44 @@ func earlierThan(voters []transport.PeerID, self, leader transport.PeerID) (earl
 	return earlier, votes
 }
 
+type fastFailoverConfig struct {
+	*local
+	raft     *raftNode
+	machine  *stateMachine
+	watchdog *watchdog
+	// leaderLocated is called when the address of a new leader is known.
+	leaderLocated func()
+}
+
 // fastFailover starts an election as soon as the leader's process has exited (ADR 0019).
 //
 // When a process dies, the kernel closes its connections and refuses new ones. A follower sees both within
 // milliseconds, whereas Raft's timeout takes about a second. It then campaigns as if the leader had transferred
 // leadership. Shorter timeouts are no alternative, because they also depose a leader that is merely slow.
 type fastFailover struct {
-	m *member
+	fastFailoverConfig
 	// leaderLost wakes run when the leader closes a connection.
 	leaderLost signal
 }
 
-func newFastFailover(m *member) *fastFailover {
-	return &fastFailover{m: m, leaderLost: make(signal, 1)}
+func newFastFailover(c fastFailoverConfig) *fastFailover {
+	return &fastFailover{fastFailoverConfig: c, leaderLost: make(signal, 1)}
 }
 
 func (f *fastFailover) view() *electionView {
-	leader, _ := f.m.leader()
-	voted, err := f.m.store.VotedTerm()
+	leader, _ := f.raft.leader()
+	voted, err := f.raft.store.VotedTerm()
 	return &electionView{
-		self: f.m.self, voters: f.m.voters(),
-		state: f.m.raft.State(), term: f.m.raft.CurrentTerm(), leader: leader,
-		heard: f.m.network.Heard(), voted: voted, refused: f.m.network.RefusedTerm(),
-		unfit: f.m.machine.fault.Load() != nil || f.m.stall.Load() != nil || err != nil,
+		self: f.self, voters: f.raft.voters(),
+		state: f.raft.State(), term: f.raft.CurrentTerm(), leader: leader,
+		heard: f.raft.network.Heard(), voted: voted, refused: f.raft.network.RefusedTerm(),
+		unfit: f.machine.fault.Load() != nil || f.watchdog.stall.Load() != nil || err != nil,
 	}
 }
 
 // connectionLost is called by the transport when a peer closes a connection.
 func (f *fastFailover) connectionLost(peer transport.PeerID) {
-	if peer == f.m.network.Heard().Leader {
+	if peer == f.raft.network.Heard().Leader {
 		f.leaderLost.set()
 	}
 }
@@ -136,8 +145,8 @@ func (f *fastFailover) run() {
 	for {
 		select {
 		case <-f.leaderLost:
-		case <-f.m.network.Refusals():
-		case <-f.m.ctx.Done():
+		case <-f.raft.network.Refusals():
+		case <-f.ctx.Done():
 			return
 		}
 		f.takeOver()
@@ -149,16 +158,16 @@ func (f *fastFailover) run() {
 func (f *fastFailover) locateLeader() {
 	for {
 		select {
-		case <-f.m.network.NewLeaders():
-		case <-f.m.ctx.Done():
+		case <-f.raft.network.NewLeaders():
+		case <-f.ctx.Done():
 			return
 		}
-		for leader := f.m.network.Heard(); leader == f.m.network.Heard() && f.m.layer.Locate(f.m.ctx, leader.Leader) != nil; {
-			if !f.m.sleep(locateRetry) {
+		for leader := f.raft.network.Heard(); leader == f.raft.network.Heard() && f.raft.layer.Locate(f.ctx, leader.Leader) != nil; {
+			if !f.sleep(locateRetry) {
 				return
 			}
 		}
-		f.m.registrar.wake.set()
+		f.leaderLocated()
 	}
 }
 
@@ -179,7 +188,7 @@ func (f *fastFailover) confirmGone(s *suspicion) bool {
 		if f.isGone(s, probeTimeoutFactor*pause) {
 			return true
 		}
-		if !f.m.sleep(pause) || !s.holds(f.view()) {
+		if !f.sleep(pause) || !s.holds(f.view()) {
 			return false
 		}
 		pause *= 2
@@ -205,11 +214,11 @@ func (f *fastFailover) awaitTurn(s *suspicion) bool {
 		select {
 		case <-turn.C:
 			return f.isGone(s, refusalTimeout)
-		case <-f.m.network.Refusals():
+		case <-f.raft.network.Refusals():
 			if s.maySkipWait(f.view()) {
 				return f.isGone(s, refusalTimeout)
 			}
-		case <-f.m.ctx.Done():
+		case <-f.ctx.Done():
 			return false
 		}
 	}
@@ -218,9 +227,9 @@ func (f *fastFailover) awaitTurn(s *suspicion) bool {
 // refuses reports whether the peer's port refuses connections. A timeout does not count, because the peer may only be
 // slow.
 func (f *fastFailover) refuses(peer transport.PeerID, within time.Duration) bool {
-	ctx, cancel := context.WithTimeout(f.m.ctx, within)
+	ctx, cancel := context.WithTimeout(f.ctx, within)
 	defer cancel()
-	return f.m.layer.Refuses(ctx, peer)
+	return f.raft.layer.Refuses(ctx, peer)
 }
 
 // campaign makes Raft start an election. It retries while the suspicion holds.
@@ -231,18 +240,18 @@ func (f *fastFailover) campaign(s *suspicion) {
 			return
 		}
 		if err = f.campaignOnce(); err == nil {
-			f.m.logger.Info("leader process is gone; starting an election",
+			f.logger.Info("leader process is gone; starting an election",
 				"leader", s.Leader.NodeID, "term", s.Term, "voters_ahead", len(s.earlier))
 			return
 		}
 	}
-	f.m.logger.Warn("leader process is gone, but an election could not be started", "leader", s.Leader.NodeID, "term", s.Term, "error", err)
+	f.logger.Warn("leader process is gone, but an election could not be started", "leader", s.Leader.NodeID, "term", s.Term, "error", err)
 }
 
 func (f *fastFailover) campaignOnce() error {
-	ctx, cancel := context.WithTimeout(f.m.ctx, campaignTimeout)
+	ctx, cancel := context.WithTimeout(f.ctx, campaignTimeout)
 	defer cancel()
-	return f.m.network.Campaign(ctx, f.m.self)
+	return f.raft.network.Campaign(ctx, f.self)
 }
 
 // campaignIfOnlyVoter skips the election timeout at startup. Raft would wait 0.5 to 1 s to hear from another leader, which
@@ -253,6 +262,6 @@ func (f *fastFailover) campaignIfOnlyVoter() {
 		return
 	}
 	if err := f.campaignOnce(); err != nil {
-		f.m.logger.Debug("early election not started, waiting for the election timeout", "error", err)
+		f.logger.Debug("early election not started, waiting for the election timeout", "error", err)
 	}
 }

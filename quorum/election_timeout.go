@@ -21,24 +21,24 @@ func electionTimeout(configured, slowest time.Duration) time.Duration {
 	return configured * max(1, steps)
 }
 
-func (m *member) adjustElectionTimeout() {
-	slowest := m.store.SlowestWrite()
-	settings := m.raft.ReloadableConfig()
-	want := electionTimeout(m.cfg.timeout(), slowest)
+func (w *watchdog) adjustElectionTimeout() {
+	slowest := w.raft.store.SlowestWrite()
+	settings := w.raft.ReloadableConfig()
+	want := electionTimeout(w.cfg.timeout(), slowest)
 	if settings.ElectionTimeout == want {
 		return
 	}
-	m.logger.Info("adjusting election timeout to disk latency", "slowest_write", slowest.String(), "election_timeout", want.String(),
+	w.logger.Info("adjusting election timeout to disk latency", "slowest_write", slowest.String(), "election_timeout", want.String(),
 		"previous", settings.ElectionTimeout.String())
 	settings.ElectionTimeout = want
-	if err := m.raft.ReloadConfig(settings); err != nil {
-		m.logger.Error("could not adjust election timeout", "error", err)
+	if err := w.raft.ReloadConfig(settings); err != nil {
+		w.logger.Error("could not adjust election timeout", "error", err)
 	}
 }
 
 // blockedOnDisk returns the current term and reports whether this node is a follower that is waiting for a write. It
 // reports false once the watchdog considers the write stalled.
-func (m *member) blockedOnDisk() (term uint64, held bool) {
-	held = m.store.Writing() && m.stall.Load() == nil && m.raft.State() == raft.Follower
-	return m.raft.CurrentTerm(), held
+func (w *watchdog) blockedOnDisk() (term uint64, held bool) {
+	held = w.raft.store.Writing() && w.stall.Load() == nil && w.raft.State() == raft.Follower
+	return w.raft.CurrentTerm(), held
 }

@@ -31,13 +31,13 @@ func OnDisk(cfg *Config, free *atomic.Int64) {
 // HandOverTo transfers leadership to another node.
 func (n *Node) HandOverTo(other *Node) error {
 	self := other.view.Load().self
-	return n.member.Load().transfer(&self)
+	return n.member.Load().transfers.transfer(&self)
 }
 
 // RaftMembers returns this node and the other members of its latest configuration.
 func (n *Node) RaftMembers() []transport.PeerID {
 	m := n.member.Load()
-	return append(m.otherServers(), m.self)
+	return append(m.raft.otherServers(), m.local.self)
 }
 
 // HistoryLog is the node's history on disk.
@@ -58,15 +58,15 @@ func FillsLate(cfg *Config) { cfg.backfillInterval = 20 * time.Second }
 // TransferUnchecked starts a leadership transfer as if the target had failed right after it was checked.
 func (n *Node) TransferUnchecked(nodeID int32) error {
 	m := n.member.Load()
-	voters := m.voters()
-	return m.transferUnchecked(voters[slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })])
+	voters := m.raft.voters()
+	return m.transfers.transferUnchecked(voters[slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })])
 }
 
 // RaftBarrier commits the entry that precedes a rollback check.
-func (n *Node) RaftBarrier() error { return n.member.Load().raftBarrier() }
+func (n *Node) RaftBarrier() error { return n.member.Load().rollback.raftBarrier() }
 
 // Campaign starts an election without a pre-vote, as the target of a leadership transfer does.
-func (n *Node) Campaign() error { return newFastFailover(n.member.Load()).campaignOnce() }
+func (n *Node) Campaign() error { return n.member.Load().failover.campaignOnce() }
 
 // StartRemoval appends a configuration without the other node, as the reconciler does once its checks have passed.
 func (n *Node) StartRemoval(other *Node) {

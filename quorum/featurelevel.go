@@ -17,26 +17,26 @@ const storeLevelRetry = 10 * time.Second
 func (m *member) storeLevel() {
 	for {
 		level := m.machine.image.Load().Level()
-		err := m.node.exclusively(m.ctx, func() error { return m.node.identity.RaiseLevel(level) })
+		err := m.node.exclusively(m.local.ctx, func() error { return m.node.identity.RaiseLevel(level) })
 		var retry <-chan time.Time
-		if err != nil && m.ctx.Err() == nil {
-			m.logger.Warn("failed to store the feature level", "feature_level", level, "error", err)
+		if err != nil && m.local.ctx.Err() == nil {
+			m.local.logger.Warn("failed to store the feature level", "feature_level", level, "error", err)
 			retry = time.After(storeLevelRetry)
 		}
 		select {
 		case <-m.featuresChanged:
 		case <-retry:
-		case <-m.ctx.Done():
+		case <-m.local.ctx.Done():
 			return
 		}
 	}
 }
 
 // voterStates returns the voters that must support a new feature level.
-func (m *member) voterStates() []controller.Voter {
+func (r *raftNode) voterStates() []controller.Voter {
 	var list []controller.Voter
-	problems := m.layer.Problems()
-	for _, p := range m.voters() {
+	problems := r.layer.Problems()
+	for _, p := range r.voters() {
 		list = append(list, controller.Voter{ID: p.NodeID, Directory: p.Directory, UnreachableSince: problems[p].Since})
 	}
 	return list

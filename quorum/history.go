@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/rpc"
@@ -39,35 +41,47 @@ type HistoryStatus struct {
 	Fault error
 }
 
+type nodeHistoryConfig struct {
+	*local
+	raft    *raftNode
+	machine *stateMachine
+	feed    *feed.Feed
+	peers   *peers
+	metrics *metrics
+	// logBytes returns the size of the Raft log since the last snapshot, and diskLow whether the disk is nearly full.
+	logBytes func() int64
+	diskLow  func() bool
+}
+
 // nodeHistory records, backfills and serves the metadata history of one node.
 type nodeHistory struct {
-	m        *member
+	nodeHistoryConfig
 	recorder *history.Recorder // nil if the node keeps no history
 	backfill *history.Backfiller
 	service  *rpc.HistoryService
 }
 
-func newNodeHistory(m *member) *nodeHistory {
-	h := &nodeHistory{m: m}
+func newNodeHistory(c nodeHistoryConfig) *nodeHistory {
+	h := &nodeHistory{nodeHistoryConfig: c}
 	h.recorder = h.open()
 	h.backfill = history.NewBackfiller(history.BackfillConfig{
-		Recorder: h.recorder, Interval: m.cfg.backfillInterval, Fault: m.machine.err, Peers: h.peers, Logger: m.logger,
+		Recorder: h.recorder, Interval: h.cfg.backfillInterval, Fault: h.machine.err, Peers: h.sources, Logger: h.logger,
 	})
 	h.service = rpc.NewHistoryService(rpc.HistoryDeps{
-		NodeID: m.self.NodeID, Recorder: h.recorder, Image: m.machine.image.Load, Fault: m.machine.err, HoleReason: h.backfill.Reason,
+		NodeID: h.self.NodeID, Recorder: h.recorder, Image: h.machine.image.Load, Fault: h.machine.err, HoleReason: h.backfill.Reason,
 	})
 	return h
 }
 
-func (h *nodeHistory) peers() []history.Peer {
+func (h *nodeHistory) sources() []history.Peer {
 	var peers []history.Peer
-	for _, p := range h.m.otherServers() {
+	for _, p := range h.raft.otherServers() {
 		dial := func(ctx context.Context) (*grpc.ClientConn, error) {
-			found, err := h.m.find(ctx, p)
+			found, err := h.peers.find(ctx, p)
 			if err != nil {
 				return nil, err
 			}
-			return h.m.node.dialQuorum(found.address)
+			return h.peers.dialQuorum(found.address)
 		}
 		peers = append(peers, history.Peer{NodeID: p.NodeID, Name: p.String(), Dial: dial})
 	}
@@ -87,18 +101,18 @@ func (h *nodeHistory) status() *HistoryStatus {
 
 // open returns nil if the history is disabled or cannot be opened. The node works without it.
 func (h *nodeHistory) open() *history.Recorder {
-	if h.m.cfg.History.MaxBytes < 0 {
+	if h.cfg.History.MaxBytes < 0 {
 		return nil
 	}
-	logger := h.m.logger.Named("history")
+	logger := h.logger.Named("history")
 	l, err := history.Open(history.Options{
-		Dir: filepath.Join(h.m.cfg.DataDir, historyDir), MaxBytes: h.m.cfg.History.MaxBytes, MaxAge: h.m.cfg.History.MaxAge, Logger: logger,
+		Dir: filepath.Join(h.cfg.DataDir, historyDir), MaxBytes: h.cfg.History.MaxBytes, MaxAge: h.cfg.History.MaxAge, Logger: logger,
 	})
 	if err != nil {
 		logger.Error("could not open the metadata history; running without it", "error", err)
 		return nil
 	}
-	return history.NewRecorder(l, h.m.feed, logger)
+	return history.NewRecorder(l, h.feed, logger)
 }
 
 // log returns nil if the node keeps no history.
@@ -109,21 +123,21 @@ func (h *nodeHistory) log() *history.Log {
 	return h.recorder.Log()
 }
 
-func (h *nodeHistory) start() {
+func (h *nodeHistory) start(wg *sync.WaitGroup) {
 	if h.recorder == nil {
 		return
 	}
 	h.recorder.MarkStart()
-	h.m.wg.Go(h.record)
-	h.m.wg.Go(func() { h.backfill.Run(h.m.ctx) })
-	if h.m.plan.Join != nil {
-		h.m.wg.Go(func() { h.backfill.CopyPrefix(h.m.ctx) })
+	wg.Go(h.record)
+	wg.Go(func() { h.backfill.Run(h.ctx) })
+	if h.plan.Join != nil {
+		wg.Go(func() { h.backfill.CopyPrefix(h.ctx) })
 	}
 }
 
 func (h *nodeHistory) record() {
-	if err := h.recorder.Run(h.m.ctx); err != nil {
-		h.m.logger.Error("could not flush the history at shutdown", "error", err)
+	if err := h.recorder.Run(h.ctx); err != nil {
+		h.logger.Error("could not flush the history at shutdown", "error", err)
 	}
 }
 
@@ -134,19 +148,19 @@ func (h *nodeHistory) syncBeforeSnapshot() error {
 	if h.recorder == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(h.m.ctx, history.SyncTimeout)
+	ctx, cancel := context.WithTimeout(h.ctx, history.SyncTimeout)
 	defer cancel()
 	err := h.recorder.Sync(ctx)
 	if err == nil {
 		return nil
 	}
-	if h.m.ctx.Err() != nil {
-		return context.Cause(h.m.ctx)
+	if h.ctx.Err() != nil {
+		return context.Cause(h.ctx)
 	}
-	if h.m.snaps.bytes() < historyLogFactor*h.m.cfg.SnapshotBytes && !h.m.space.low.Load() {
+	if h.logBytes() < historyLogFactor*h.cfg.SnapshotBytes && !h.diskLow() {
 		return fmt.Errorf("snapshot postponed until the history is synced: %w", err)
 	}
-	h.m.metrics.withoutHistory.Inc()
-	h.m.logger.Error("taking a snapshot although the history is not synced; the history may lose entries", "error", err)
+	h.metrics.withoutHistory.Inc()
+	h.logger.Error("taking a snapshot although the history is not synced; the history may lose entries", "error", err)
 	return nil
 }

@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -26,41 +30,52 @@ const transferGrace = 3 * time.Second
 // errNoPeer is returned when the quorum has no other voter to transfer leadership to.
 var errNoPeer = errors.New("the quorum has no other voter")
 
+// transfers moves the Raft leadership to another voter.
+type transfers struct {
+	*local
+	raft     *raftNode
+	machine  *stateMachine
+	peers    *peers
+	watchdog *watchdog
+	// deadline is when the latest transfer must be over; nil before the first.
+	deadline atomic.Pointer[time.Time]
+}
+
 // transfer transfers leadership to target. If target is nil, it picks a voter that is alive and has caught up.
-func (m *member) transfer(target *transport.PeerID) error {
-	to, err := m.checkTransfer(target)
+func (t *transfers) transfer(target *transport.PeerID) error {
+	to, err := t.check(target)
 	if err == nil {
-		err = m.transferUnchecked(to)
+		err = t.transferUnchecked(to)
 	}
-	if target == nil && m.raft.State() != raft.Leader {
+	if target == nil && t.raft.State() != raft.Leader {
 		return nil // the caller only wanted this node to stop leading
 	}
 	return err
 }
 
-// checkTransfer returns the voter that transfer would make the leader.
-func (m *member) checkTransfer(target *transport.PeerID) (transport.PeerID, error) {
-	candidates := m.otherVoters()
+// check returns the voter that transfer would make the leader.
+func (t *transfers) check(target *transport.PeerID) (transport.PeerID, error) {
+	candidates := t.raft.otherVoters()
 	if len(candidates) == 0 {
 		return transport.PeerID{}, errNoPeer
 	}
 	if target != nil {
 		candidates = []transport.PeerID{*target}
-	} else if m.machine.fault.Load() == nil { // a frozen leader must exit if no voter takes over, so any voter will do
-		return m.chooseUnfrozen(candidates)
+	} else if t.machine.fault.Load() == nil { // a frozen leader must exit if no voter takes over, so any voter will do
+		return t.chooseUnfrozen(candidates)
 	}
-	return m.awaitCaughtUp(candidates)
+	return t.awaitCaughtUp(candidates)
 }
 
 // chooseUnfrozen is like awaitCaughtUp, but skips frozen voters. It modifies candidates.
-func (m *member) chooseUnfrozen(candidates []transport.PeerID) (transport.PeerID, error) {
+func (t *transfers) chooseUnfrozen(candidates []transport.PeerID) (transport.PeerID, error) {
 	var skipped error
 	for len(candidates) > 0 {
-		to, err := m.awaitCaughtUp(candidates)
+		to, err := t.awaitCaughtUp(candidates)
 		if err != nil {
 			return to, errors.Join(skipped, err)
 		}
-		if err = m.checkNotFrozen(m.ctx, to); err == nil {
+		if err = t.checkNotFrozen(t.ctx, to); err == nil {
 			return to, nil
 		}
 		skipped = errors.Join(skipped, err)
@@ -71,26 +86,21 @@ func (m *member) chooseUnfrozen(candidates []transport.PeerID) (transport.PeerID
 
 // checkNotFrozen returns an error if a voter has stopped applying entries. As the leader it would resign at once. An
 // unreachable voter is not an error here, because awaitCaughtUp checks that through Raft's own connections.
-func (m *member) checkNotFrozen(ctx context.Context, voter transport.PeerID) error {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.timeout()/2)
+func (t *transfers) checkNotFrozen(ctx context.Context, voter transport.PeerID) error {
+	ctx, cancel := context.WithTimeout(ctx, t.cfg.timeout()/2)
 	defer cancel()
-	if found, err := m.find(ctx, voter); err == nil && found.status.GetFrozen() != "" {
+	if found, err := t.peers.find(ctx, voter); err == nil && found.status.GetFrozen() != "" {
 		return fmt.Errorf("node %d cannot lead: %s", voter.NodeID, found.status.GetFrozen())
 	}
 	return nil
 }
 
-// otherVoters returns the voters except this node.
-func (m *member) otherVoters() []transport.PeerID {
-	return slices.DeleteFunc(m.voters(), func(p transport.PeerID) bool { return p == m.self })
-}
-
 // awaitCaughtUp returns the first candidate that responds to a new heartbeat and has all committed entries. Writes
 // continue while it waits.
-func (m *member) awaitCaughtUp(candidates []transport.PeerID) (transport.PeerID, error) {
-	commit, chosen := max(m.raft.CommitIndex(), 1), -1
+func (t *transfers) awaitCaughtUp(candidates []transport.PeerID) (transport.PeerID, error) {
+	commit, chosen := max(t.raft.CommitIndex(), 1), -1
 	var responded transport.Followers
-	err := m.awaitFollowers(m.ctx, m.raft.CurrentTerm(), func(followers transport.Followers) bool {
+	err := t.raft.awaitFollowers(t.ctx, t.raft.CurrentTerm(), func(followers transport.Followers) bool {
 		responded = followers
 		for id, match := range followers { // in random order, so that two unfit nodes cannot keep choosing each other
 			if match >= commit && chosen < 0 {
@@ -113,51 +123,114 @@ func (m *member) awaitCaughtUp(candidates []transport.PeerID) (transport.PeerID,
 	return transport.PeerID{}, errors.Join(reasons...)
 }
 
-// awaitFollowers sends a round of heartbeats and waits for enough responses, at most for one election timeout.
-func (m *member) awaitFollowers(ctx context.Context, term uint64, enough func(transport.Followers) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, m.raft.ReloadableConfig().ElectionTimeout)
-	defer cancel()
-	// VerifyLeader only triggers the heartbeats. Its result also counts responses to heartbeats sent before the call.
-	return m.network.AwaitFollowers(ctx, term, func() { m.raft.VerifyLeader() }, enough)
-}
-
 // transferUnchecked runs one Raft leadership transfer. It has its own timeout, because Raft may never complete the future.
-func (m *member) transferUnchecked(to transport.PeerID) error {
-	timeout := 2*m.raft.ReloadableConfig().ElectionTimeout + transferGrace
+func (t *transfers) transferUnchecked(to transport.PeerID) error {
+	timeout := 2*t.raft.ReloadableConfig().ElectionTimeout + transferGrace
 	deadline := time.Now().Add(timeout)
-	previous := m.transferDeadline.Swap(&deadline)
+	previous := t.deadline.Swap(&deadline)
 
 	expired := make(chan struct{})
 	timer := time.AfterFunc(timeout, func() { close(expired) })
 	defer timer.Stop()
-	future := m.raft.LeadershipTransferToServer(to.ServerID(), to.ServerAddress())
+	future := t.raft.LeadershipTransferToServer(to.ServerID(), to.ServerAddress())
 	cancelWaitOn(future, expired)
 	err := future.Error()
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		m.transferDeadline.CompareAndSwap(&deadline, previous) // retries must not extend the time of a stuck transfer
+		t.deadline.CompareAndSwap(&deadline, previous) // retries must not extend the time of a stuck transfer
 	}
 	return err
 }
 
-// exitIfTransferStuck is called when Raft has rejected a proposal because a transfer is in progress. A stuck leader
+// exitIfStuck is called when Raft has rejected a proposal because a transfer is in progress. A stuck leader
 // still sends heartbeats, so the other nodes would never replace it.
-func (m *member) exitIfTransferStuck() {
-	if deadline := m.transferDeadline.Load(); deadline != nil && time.Now().After(*deadline) {
-		m.node.fail(exit.Broken("restart this node; its data is intact",
+func (t *transfers) exitIfStuck() {
+	if deadline := t.deadline.Load(); deadline != nil && time.Now().After(*deadline) {
+		t.fail(exit.Broken("restart this node; its data is intact",
 			"a leadership transfer is stuck and blocks all metadata writes (hashicorp/raft#696)"))
 	}
 }
 
 // handOver transfers leadership before a graceful shutdown.
-func (m *member) handOver() {
-	if m.raft.State() != raft.Leader || m.stall.Load() != nil {
+func (t *transfers) handOver() {
+	if t.raft.State() != raft.Leader || t.watchdog.stall.Load() != nil {
 		return // a transfer needs a leader with a working disk
 	}
-	switch err := m.transfer(nil); {
+	switch err := t.transfer(nil); {
 	case errors.Is(err, errNoPeer):
 	case err != nil:
-		m.logger.Warn("leadership transfer failed; the other nodes will elect a leader", "error", err)
+		t.logger.Warn("leadership transfer failed; the other nodes will elect a leader", "error", err)
 	default:
-		m.logger.Info("leadership transferred")
+		t.logger.Info("leadership transferred")
+	}
+}
+
+// TransferLeadership hands the active controller's role to another voter.
+func (s *service) TransferLeadership(ctx context.Context, req *quorumv1.TransferLeadershipRequest) (*quorumv1.TransferLeadershipResponse, error) {
+	m, err := s.leading()
+	if err != nil {
+		return nil, err
+	}
+	target, err := m.transfers.target(ctx, req.GetNodeId())
+	if err != nil {
+		return nil, err
+	}
+	if err := m.transfers.transfer(target); err != nil {
+		return nil, status.Errorf(codes.Unavailable, "leadership was not transferred: %v", err)
+	}
+	return &quorumv1.TransferLeadershipResponse{LeaderId: m.transfers.awaitLeader(ctx)}, nil
+}
+
+// CheckTransfer is the dry run of TransferLeadership.
+func (s *service) CheckTransfer(ctx context.Context, req *quorumv1.CheckTransferRequest) (*quorumv1.CheckTransferResponse, error) {
+	m, err := s.leading()
+	if err != nil {
+		return nil, err
+	}
+	target, err := m.transfers.target(ctx, req.GetNodeId())
+	if err != nil {
+		return nil, err
+	}
+	to, err := m.transfers.check(target)
+	if err != nil {
+		return nil, status.Errorf(codes.Unavailable, "leadership cannot be transferred: %v", err)
+	}
+	return &quorumv1.CheckTransferResponse{NodeId: to.NodeID}, nil
+}
+
+// target returns the voter with the given id, or nil if the id is negative and this node should choose. It
+// rejects a voter that would give leadership away again at once.
+func (t *transfers) target(ctx context.Context, nodeID int32) (*transport.PeerID, error) {
+	if nodeID < 0 {
+		return nil, nil
+	}
+	if nodeID == t.self.NodeID {
+		return nil, status.Errorf(codes.InvalidArgument, "node %d is already the leader", nodeID)
+	}
+	voters := t.raft.voters()
+	slices.Reverse(voters) // during a replacement, prefer the new directory
+	i := slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })
+	if i < 0 {
+		return nil, status.Errorf(codes.NotFound, "node %d is not a voter of this quorum", nodeID)
+	}
+	if err := t.checkNotFrozen(ctx, voters[i]); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return &voters[i], nil
+}
+
+// awaitLeader waits briefly for another node to become the leader. It returns that node's id, or -1 on a timeout.
+func (t *transfers) awaitLeader(ctx context.Context) int32 {
+	const step, patience = 10 * time.Millisecond, 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for {
+		if leader, ok := t.raft.leader(); ok && leader != t.self {
+			return leader.NodeID
+		}
+		select {
+		case <-time.After(step):
+		case <-ctx.Done():
+			return t.raft.leaderID()
+		}
 	}
 }

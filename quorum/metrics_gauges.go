@@ -40,7 +40,7 @@ func newGauges(n *Node) *gauges {
 	g.add("skiff_partitions_awaiting", "Partitions that have no leader until their replicas report their logs.",
 		imageValue(func(i *fsm.Image) float64 { return float64(i.NumAwaiting()) }))
 	g.add("skiff_raft_store_stalled", "1 while a Raft store operation has been blocked for more than 2 seconds.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return boolValue(m.stall.Load() != nil) })
+		return memberValue(n, func(m *member) float64 { return boolValue(m.watchdog.stall.Load() != nil) })
 	})
 	g.add("skiff_disk_low", "1 while this node's disk is nearly full and the node avoids being the leader.", func(n *Node, _ Status) float64 {
 		return memberValue(n, func(m *member) float64 { return boolValue(m.space.low.Load()) })

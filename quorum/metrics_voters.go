@@ -9,7 +9,7 @@ func (g *gauges) addMembership() {
 			if !s.Active {
 				return 0
 			}
-			return memberValue(n, func(m *member) float64 { return read(m.reconciler.state()) })
+			return memberValue(n, func(m *member) float64 { return read(m.voters.state()) })
 		})
 	}
 	add("skiff_quorum_change_in_progress", "1 while a quorum node is being added, replaced or removed.",

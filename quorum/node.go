@@ -30,6 +30,7 @@ type Node struct {
 	mux         *transport.Mux
 	authorizer  rpc.Authorizer
 	book        *transport.AddressBook
+	client      peerClient
 
 	// change serialises changes of the identity and the start of the member. It is a channel instead of a mutex,
 	// because the holder does disk I/O and waiters must be able to cancel.
@@ -95,6 +96,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 		incarnation: fsm.RandomUUID(rand.Reader),
 		mux:         transport.NewMux(listener, cfg.Logger.Named("mux")),
 		book:        &transport.AddressBook{Overrides: cfg.Peers, Bootstrap: cfg.Bootstrap},
+		client:      peerClient{dial: cfg.TLS.PeerDialer(cfg.Dial)},
 		change:      make(chan struct{}, 1),
 		staging:     newStaging(),
 		saves:       make(chan struct{}, savesMax),
@@ -190,7 +192,7 @@ func (n *Node) shutdown(handOver bool) error {
 	var errs []error
 	if m := n.member.Load(); m != nil {
 		if handOver {
-			m.handOver()
+			m.transfers.handOver()
 		}
 		m.disconnect()
 	}
@@ -288,38 +290,10 @@ func (n *Node) wipedDirectory() string {
 	return ""
 }
 
-// unformattedReason explains why an uninitialised node is not ready.
-func (n *Node) unformattedReason() string {
-	if n.view.Load().recovering {
-		return recoveryPending
-	}
-	if reason := n.joining.Load(); reason != nil && n.view.Load().plan == nil {
-		return "this directory is empty; waiting to join the quorum: " + *reason
-	}
-	if known := n.wipedDirectory(); known != "" {
-		return fmt.Sprintf("this directory is empty, and the quorum knows this node by directory %s: %s", known, transport.LostDisk(n.cfg.NodeID))
-	}
-	return "not initialised: run skiff quorum init to create a cluster, or skiff quorum recover to get a lost one back"
-}
-
-// registeredAddress returns the address that a peer has registered in the metadata, or else the one it joined with.
+// registeredAddress implements [transport.AddressBook.Registered].
 func (n *Node) registeredAddress(peer transport.PeerID) (string, bool) {
-	m := n.member.Load()
-	if m == nil {
-		return "", false
-	}
-	if address := m.hint(peer); address != "" {
-		return address, true
-	}
-	img := m.machine.image.Load()
-	if img == nil {
-		return "", false
-	}
-	if c, ok := img.Controller(peer.NodeID); ok && c.DirectoryID == peer.Directory && len(c.Listeners) > 0 {
-		return c.Listeners[0].Address(), true
-	}
-	if v, ok := img.QuorumVoter(peer.NodeID); ok && v.DirectoryID == peer.Directory {
-		return v.Address, true
+	if m := n.member.Load(); m != nil {
+		return m.peers.registeredAddress(peer)
 	}
 	return "", false
 }
@@ -332,7 +306,7 @@ func (n *Node) addedAddresses() (addresses []string) {
 		return nil
 	}
 	for v := range m.machine.image.Load().QuorumVoters() {
-		if m.committed.votes(transport.PeerID{NodeID: v.ID, Directory: v.DirectoryID}) {
+		if m.raft.committed.votes(transport.PeerID{NodeID: v.ID, Directory: v.DirectoryID}) {
 			addresses = append(addresses, v.Address)
 		}
 	}

@@ -19,6 +19,15 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
+// registry checks the addresses that other nodes register or announce. The sender is their registrar.
+type registry struct {
+	*local
+	raft    *raftNode
+	machine *stateMachine
+	peers   *peers
+	loop    *active.Loop
+}
+
 // RegisterController verifies a quorum node's address and records it. A follower returns NOT_CONTROLLER but remembers
 // the address, which it may need to elect a leader.
 //
@@ -33,10 +42,10 @@ func (s *service) RegisterController(ctx context.Context, req *quorumv1.Register
 	if err != nil {
 		return nil, err
 	}
-	if err := m.checkMember(ctx, who); err != nil {
+	if err := m.registry.checkMember(ctx, who); err != nil {
 		return nil, err
 	}
-	if err := m.checkReachable(ctx, who, registration); err != nil {
+	if err := m.registry.checkReachable(ctx, who, registration); err != nil {
 		return nil, err
 	}
 	if _, err := s.leading(); err != nil {
@@ -45,7 +54,7 @@ func (s *service) RegisterController(ctx context.Context, req *quorumv1.Register
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController", ClientAddress: callerOf(ctx)}
 	_, offset, err := active.DoAllowStale(ctx, m.loop, controller.RegisterController, registration, cause, fsm.RandomUUID(rand.Reader))
 	if err != nil {
-		return nil, m.refusalOf(err)
+		return nil, m.peers.refusalOf(err)
 	}
 	return &quorumv1.RegisterControllerResponse{MetadataOffset: offset}, nil
 }
@@ -60,24 +69,24 @@ func (s *service) Announce(ctx context.Context, req *quorumv1.AnnounceRequest) (
 	if err != nil {
 		return nil, err
 	}
-	if !m.belongs(who) {
+	if !m.registry.belongs(who) {
 		return nil, notAMember(who)
 	}
-	found, err := m.node.fetchStatus(ctx, req.GetAddress())
+	found, err := m.peers.fetchStatus(ctx, req.GetAddress())
 	if err != nil {
-		return nil, m.unreachable(who, req.GetAddress(), err)
+		return nil, m.registry.unreachable(who, req.GetAddress(), err)
 	}
 	if other := (peerStatus{status: found}).peer(); other != who {
-		return nil, m.unreachable(who, req.GetAddress(), fmt.Errorf("node %s responds there", other))
+		return nil, m.registry.unreachable(who, req.GetAddress(), fmt.Errorf("node %s responds there", other))
 	}
-	if err := m.checkOldAddress(ctx, who, found.GetIncarnationId(), req.GetAddress()); err != nil {
+	if err := m.registry.checkOldAddress(ctx, who, found.GetIncarnationId(), req.GetAddress()); err != nil {
 		return nil, err
 	}
-	resp := &quorumv1.AnnounceResponse{PreviousAddress: m.node.book.Public(who)}
+	resp := &quorumv1.AnnounceResponse{PreviousAddress: m.peers.book.Public(who)}
 	if req.GetDryRun() {
 		return resp, nil
 	}
-	return resp, m.acceptAddress(ctx, who, req.GetAddress())
+	return resp, m.registry.acceptAddress(ctx, who, req.GetAddress())
 }
 
 // peerFromProto returns the Raft identity in a request.
@@ -94,50 +103,50 @@ func peerFromProto(r interface {
 }
 
 // checkReachable checks that the member responds at the address in its registration.
-func (m *member) checkReachable(ctx context.Context, who transport.PeerID, r *metadatav1.ControllerRegistered) error {
-	listeners, err := fsm.ListenersFromProto(r.GetListeners())
+func (r *registry) checkReachable(ctx context.Context, who transport.PeerID, registration *metadatav1.ControllerRegistered) error {
+	listeners, err := fsm.ListenersFromProto(registration.GetListeners())
 	if err != nil || len(listeners) == 0 {
 		return rpc.Refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 			fmt.Sprintf("the registration of node %d has no valid address: %v", who.NodeID, err), "")
 	}
 	address := listeners[0].Address()
-	if err := m.checkOldAddress(ctx, who, r.GetIncarnationId(), address); err != nil {
+	if err := r.checkOldAddress(ctx, who, registration.GetIncarnationId(), address); err != nil {
 		return err
 	}
-	return m.acceptAddress(ctx, who, address)
+	return r.acceptAddress(ctx, who, address)
 }
 
 // checkOldAddress returns an error if a process at the member's old address contradicts the new one. The two checks run
 // concurrently, because each takes statusTimeout if the old host is switched off.
-func (m *member) checkOldAddress(ctx context.Context, who transport.PeerID, incarnation []byte, address string) error {
+func (r *registry) checkOldAddress(ctx context.Context, who transport.PeerID, incarnation []byte, address string) error {
 	move := make(chan error, 1)
-	go func() { move <- m.checkMove(ctx, who, address) }()
-	duplicate := m.checkOnlyProcess(ctx, who, incarnation)
+	go func() { move <- r.checkMove(ctx, who, address) }()
+	duplicate := r.checkOnlyProcess(ctx, who, incarnation)
 	return cmp.Or(duplicate, <-move)
 }
 
 // acceptAddress adds an address to the address book if the member completes a handshake there.
-func (m *member) acceptAddress(ctx context.Context, who transport.PeerID, address string) error {
-	if err := m.layer.Verify(ctx, who, address); err != nil {
-		return m.unreachable(who, address, err)
+func (r *registry) acceptAddress(ctx context.Context, who transport.PeerID, address string) error {
+	if err := r.raft.layer.Verify(ctx, who, address); err != nil {
+		return r.unreachable(who, address, err)
 	}
 	return nil
 }
 
-func (m *member) unreachable(who transport.PeerID, address string, err error) error {
+func (r *registry) unreachable(who transport.PeerID, address string, err error) error {
 	return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 		fmt.Sprintf("node %d cannot reach node %d at %s: %v; set advertised.listeners of node %d to an address that the other quorum nodes can reach",
-			m.self.NodeID, who.NodeID, address, err, who.NodeID), "")
+			r.self.NodeID, who.NodeID, address, err, who.NodeID), "")
 }
 
 // checkMove prevents another process from taking over a member's address. Any client of the quorum port can send a
 // registration and pose as the member. So if the member still responds at its old address, it must confirm the new one.
 // Addresses given by an operator are trusted.
-func (m *member) checkMove(ctx context.Context, who transport.PeerID, address string) error {
-	if m.node.book.IsGiven(address) {
+func (r *registry) checkMove(ctx context.Context, who transport.PeerID, address string) error {
+	if r.peers.book.IsGiven(address) {
 		return nil
 	}
-	found, err := m.find(ctx, who)
+	found, err := r.peers.find(ctx, who)
 	if err != nil {
 		return nil //nolint:nilerr // the member has left its earlier address
 	}

@@ -23,14 +23,14 @@ type loggedAddress struct {
 // After a restart, the image stays at the last snapshot until there is a leader. If nodes have moved since that
 // snapshot, they need the newer addresses to elect one. Using uncommitted entries is safe, because the handshake
 // verifies the peer.
-func (m *member) readHints() {
+func (p *peers) readHints() {
 	hints := map[transport.PeerID]loggedAddress{}
-	others := m.otherServers()
-	missing := func(p transport.PeerID) bool { return hints[p].address == "" }
-	applied, last := m.machine.index.Load(), m.raft.LastIndex()
-	for index := last; index > applied && last-index < hintsMax && slices.ContainsFunc(others, missing) && m.ctx.Err() == nil; index-- {
+	others := p.raft.otherServers()
+	missing := func(peer transport.PeerID) bool { return hints[peer].address == "" }
+	applied, last := p.machine.index.Load(), p.raft.LastIndex()
+	for index := last; index > applied && last-index < hintsMax && slices.ContainsFunc(others, missing) && p.ctx.Err() == nil; index-- {
 		var log raft.Log
-		if err := m.store.GetLog(index, &log); err != nil {
+		if err := p.raft.store.GetLog(index, &log); err != nil {
 			break // reached the start of the log
 		}
 		for peer, address := range addressesIn(&log) {
@@ -39,7 +39,7 @@ func (m *member) readHints() {
 			}
 		}
 	}
-	m.hints.Store(&hints)
+	p.hints.Store(&hints)
 }
 
 // addressesIn returns the addresses of the quorum nodes that an entry registers or adds.
@@ -71,12 +71,12 @@ func addressesIn(log *raft.Log) map[transport.PeerID]string {
 }
 
 // hint returns the address that readHints found for peer. It returns "" once the image has caught up with that entry.
-func (m *member) hint(peer transport.PeerID) string {
-	hints := m.hints.Load()
+func (p *peers) hint(peer transport.PeerID) string {
+	hints := p.hints.Load()
 	if hints == nil {
 		return ""
 	}
-	if h := (*hints)[peer]; h.index > m.machine.index.Load() {
+	if h := (*hints)[peer]; h.index > p.machine.index.Load() {
 		return h.address
 	}
 	return ""

@@ -21,19 +21,19 @@ import (
 //
 // Without TLS, any client of the quorum port can register its own address for a stopped member. So unless an operator
 // gave the address, the member must sign it with its directory key (ADR 0076).
-func (m *member) authenticate(who transport.PeerID, address string) error {
-	if m.node.book.IsGiven(address) || m.cfg.TLS != nil && !m.cfg.TLS.Optional() {
+func (p *peers) authenticate(who transport.PeerID, address string) error {
+	if p.book.IsGiven(address) || p.cfg.TLS != nil && !p.cfg.TLS.Optional() {
 		return nil
 	}
-	if who != m.self && !slices.Contains(m.otherServers(), who) {
+	if who != p.self && !slices.Contains(p.raft.otherServers(), who) {
 		return fmt.Errorf("%s is not a known member", who)
 	}
-	conn, err := m.node.dialQuorum(address)
+	conn, err := p.dialQuorum(address)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(m.ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, statusTimeout)
 	defer cancel()
 	nonce := fsm.RandomUUID(rand.Reader)
 	proof, err := quorumv1.NewQuorumServiceClient(conn).ProveAddress(ctx, &quorumv1.ProveAddressRequest{Address: address, Nonce: nonce.Bytes()})
@@ -58,16 +58,16 @@ func (s *service) ProveAddress(ctx context.Context, req *quorumv1.ProveAddressRe
 		return nil, status.Errorf(codes.InvalidArgument, "nonce: %v", err)
 	}
 	if key == nil {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %d has no directory key", m.self.NodeID)
+		return nil, status.Errorf(codes.FailedPrecondition, "node %d has no directory key", m.local.self.NodeID)
 	}
 	local := ""
 	if p, ok := peer.FromContext(ctx); ok && p.LocalAddr != nil {
 		local, _ = splitAddress(p.LocalAddr.String())
 	}
 	address := req.GetAddress()
-	planned := address != "" && address == m.plan.AddressOf(m.self)
-	if !planned && !slices.Contains(m.registrar.candidates(local), address) {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %d advertises %s, not %.100q", m.self.NodeID, m.registrar.advertised(), address)
+	planned := address != "" && address == m.local.plan.AddressOf(m.local.self)
+	if !planned && !slices.Contains(m.peers.candidates(local), address) {
+		return nil, status.Errorf(codes.FailedPrecondition, "node %d advertises %s, not %.100q", m.local.self.NodeID, m.peers.advertised(), address)
 	}
 	return &quorumv1.ProveAddressResponse{PublicKey: key.Public(), Signature: key.SignAddress(address, nonce)}, nil
 }

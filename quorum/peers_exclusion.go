@@ -22,11 +22,11 @@ import (
 // and the process exits (ADR 0061).
 
 // belongs reports whether a directory is in the latest configuration, or is about to be added.
-func (m *member) belongs(who transport.PeerID) bool {
-	if target, ok := m.machine.image.Load().QuorumVoter(who.NodeID); ok && !target.Removed() && target.DirectoryID == who.Directory {
+func (r *registry) belongs(who transport.PeerID) bool {
+	if target, ok := r.machine.image.Load().QuorumVoter(who.NodeID); ok && !target.Removed() && target.DirectoryID == who.Directory {
 		return true
 	}
-	return who == m.self || slices.Contains(m.otherServers(), who)
+	return who == r.self || slices.Contains(r.raft.otherServers(), who)
 }
 
 // isLeaving reports whether the node id was removed, or has another directory as its target.
@@ -42,11 +42,11 @@ func notAMember(who transport.PeerID) error {
 
 // checkMember rejects a directory that does not belong to the quorum. The rejection is an exclusion only if the
 // removal is committed, because the next leader may otherwise undo it.
-func (m *member) checkMember(ctx context.Context, who transport.PeerID) error {
-	if m.belongs(who) {
+func (r *registry) checkMember(ctx context.Context, who transport.PeerID) error {
+	if r.belongs(who) {
 		return nil
 	}
-	if m.confirmActive(ctx) != nil || m.belongs(who) || m.committed.has(who) {
+	if r.confirmActive(ctx) != nil || r.belongs(who) || r.raft.committed.has(who) {
 		return notAMember(who)
 	}
 	return withExclusion(notAMember(who), quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER)
@@ -54,11 +54,11 @@ func (m *member) checkMember(ctx context.Context, who transport.PeerID) error {
 
 // checkOnlyProcess rejects a process if another one runs with the same directory id at the member's known address.
 // Both could vote in one term.
-func (m *member) checkOnlyProcess(ctx context.Context, who transport.PeerID, incarnation []byte) error {
-	address, running := m.registrar.advertised(), m.node.incarnation.Bytes()
-	if who != m.self {
-		address = m.node.book.Public(who)
-		found, err := m.node.fetchStatus(ctx, address)
+func (r *registry) checkOnlyProcess(ctx context.Context, who transport.PeerID, incarnation []byte) error {
+	address, running := r.peers.advertised(), r.incarnation.Bytes()
+	if who != r.self {
+		address = r.peers.book.Public(who)
+		found, err := r.peers.fetchStatus(ctx, address)
 		if err != nil || (peerStatus{status: found}).peer() != who {
 			return nil //nolint:nilerr // the member has left that address
 		}
@@ -69,18 +69,18 @@ func (m *member) checkOnlyProcess(ctx context.Context, who transport.PeerID, inc
 	}
 	refusal := rpc.Refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 		fmt.Sprintf("node %d is already running at %s with the same directory id %s", who.NodeID, address, who.Directory), "")
-	if m.confirmActive(ctx) != nil {
+	if r.confirmActive(ctx) != nil {
 		return refusal
 	}
 	return withExclusion(refusal, quorumv1.Exclusion_EXCLUSION_DUPLICATE_DIRECTORY)
 }
 
 // confirmActive returns nil if this node is the active controller and a majority still follows it.
-func (m *member) confirmActive(ctx context.Context) error {
+func (r *registry) confirmActive(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	if _, err := m.loop.Barrier(ctx); err != nil {
-		return m.refusalOf(err)
+	if _, err := r.loop.Barrier(ctx); err != nil {
+		return r.peers.refusalOf(err)
 	}
 	return nil
 }
@@ -95,17 +95,17 @@ func withExclusion(refusal error, reason quorumv1.Exclusion) error {
 }
 
 // exclusionIn returns the exit error for an exclusion in the response to a registration, or nil.
-func (m *member) exclusionIn(response error) *exit.Error {
+func (r *registrar) exclusionIn(response error) *exit.Error {
 	s := status.Convert(response)
 	for _, detail := range s.Details() {
 		excluded, _ := detail.(*quorumv1.Excluded)
 		switch excluded.GetReason() {
 		case quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER:
 			return exit.Unusable("`skiff history` shows the change; to bring the node back, start it with an empty directory and run `skiff quorum add ID@HOST:PORT` or `skiff quorum replace ID`",
-				"node %d with the directory %s (id %s) is no longer a member of the quorum: it was removed or replaced", m.self.NodeID, m.cfg.DataDir, m.self.Directory)
+				"node %d with the directory %s (id %s) is no longer a member of the quorum: it was removed or replaced", r.self.NodeID, r.cfg.DataDir, r.self.Directory)
 		case quorumv1.Exclusion_EXCLUSION_DUPLICATE_DIRECTORY:
 			return exit.Refused("do not start this copy again; for another node, use an empty directory and a new node.id",
-				"%s is a copy of a directory that is in use: %s", m.cfg.DataDir, s.Message())
+				"%s is a copy of a directory that is in use: %s", r.cfg.DataDir, s.Message())
 		case quorumv1.Exclusion_EXCLUSION_UNSPECIFIED:
 		}
 	}
@@ -114,15 +114,15 @@ func (m *member) exclusionIn(response error) *exit.Error {
 
 // authenticateExclusion returns nil if the sender of an exclusion may stop this node. The active controller may have
 // joined after this node was removed. So it is enough that an authenticated node names it as the leader.
-func (m *member) authenticateExclusion(sender peerStatus, found []peerStatus) error {
-	err := m.authenticate(sender.peer(), sender.address)
+func (r *registrar) authenticateExclusion(sender peerStatus, found []peerStatus) error {
+	err := r.peers.authenticate(sender.peer(), sender.address)
 	if err == nil || slices.ContainsFunc(found, func(f peerStatus) bool {
-		return f.address != sender.address && f.status.GetActiveController() == sender.address && m.authenticate(f.peer(), f.address) == nil
+		return f.address != sender.address && f.status.GetActiveController() == sender.address && r.peers.authenticate(f.peer(), f.address) == nil
 	}) {
 		return nil
 	}
-	if suppressed, due := m.exclusionLog.Allow("exclusion"); due {
-		m.logger.Warn("an unverified peer reports that this node was removed or is a copy; ignoring it", "address", sender.address, "error", err,
+	if suppressed, due := r.exclusionLog.Allow("exclusion"); due {
+		r.logger.Warn("an unverified peer reports that this node was removed or is a copy; ignoring it", "address", sender.address, "error", err,
 			"suppressed", suppressed, "fix", "if that is true, stop this node; or add the address to controller.quorum.bootstrap.servers")
 	}
 	return err

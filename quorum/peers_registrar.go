@@ -5,9 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -16,8 +14,10 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
 )
@@ -36,17 +36,22 @@ const (
 	leaderlessAfter = 2 * time.Second
 )
 
+type registrarConfig struct {
+	*local
+	raft    *raftNode
+	machine *stateMachine
+	peers   *peers
+	loop    *active.Loop
+	// sawStatus receives every Status response, including those from other clusters and lineages.
+	sawStatus func(peerStatus)
+}
+
 // registrar keeps this node's address and supported features up to date in the metadata, like Kafka's controller
 // registration (KIP-919). An address is recorded only after another node has connected to it.
 type registrar struct {
-	m *member
+	registrarConfig
 	// wake is set when the leader changes.
 	wake signal
-	// address is the address at which a peer has reached this node, or nil.
-	address atomic.Pointer[string]
-	// tried is the address of the latest attempt, or nil. Peers read it through Status to check that a registration
-	// really came from this node.
-	tried atomic.Pointer[string]
 	// failure is nil unless the last attempt failed.
 	failure atomic.Pointer[registrationFailure]
 
@@ -60,6 +65,8 @@ type registrar struct {
 	heard time.Time
 	// warned is true if the current failure has been logged as a warning.
 	warned bool
+	// exclusionLog rate-limits the log lines about an unverified exclusion.
+	exclusionLog loglimit.Limiter
 }
 
 // registrationFailure holds the latest error and the time of the first one.
@@ -68,78 +75,14 @@ type registrationFailure struct {
 	err   error
 }
 
-func newRegistrar(m *member) *registrar {
-	return &registrar{m: m, wake: make(signal, 1), recordedAt: -1, heard: time.Now()}
-}
-
-// recordFor returns this node's registration record for an address.
-func (r *registrar) recordFor(address string) *metadatav1.ControllerRegistered {
-	m := r.m
-	return &metadatav1.ControllerRegistered{
-		NodeId:        m.self.NodeID,
-		DirectoryId:   m.self.Directory.Bytes(),
-		IncarnationId: m.node.incarnation.Bytes(),
-		Listeners:     []*metadatav1.Listener{m.cfg.Advertised.listener(address)},
-		Features:      fsm.FeaturesProto(fsm.Supported()),
-	}
-}
-
-// own returns the registration to write when this node becomes the controller. It is nil until a peer has verified the
-// address.
-func (r *registrar) own() *metadatav1.ControllerRegistered {
-	if address := r.address.Load(); address != nil {
-		return r.recordFor(*address)
-	}
-	return nil
-}
-
-// advertised returns the verified address, or else the first candidate.
-func (r *registrar) advertised() string {
-	if address := r.address.Load(); address != nil {
-		return *address
-	}
-	return r.candidates("")[0]
-}
-
-// proposed returns the address that this node is registering or has registered.
-func (r *registrar) proposed() string {
-	if address := r.tried.Load(); address != nil {
-		return *address
-	}
-	return r.advertised()
-}
-
-// candidates returns the addresses to try. A configured address is the only candidate. A guessed host name, such as a
-// container's, may not resolve elsewhere. In that case the order is: the address given to init, the guessed name, the
-// local IP address.
-func (r *registrar) candidates(local string) []string {
-	e := r.m.cfg.Advertised
-	port := e.Port
-	if port == 0 {
-		_, port = splitAddress(r.m.node.mux.Addr().String())
-	}
-	at := func(host string) string { return net.JoinHostPort(host, strconv.Itoa(int(port))) }
-	configured := at(e.Host)
-	if !e.HostGuessed {
-		return []string{configured}
-	}
-	var all []string
-	if address := r.m.plan.AddressOf(r.m.self); address != "" {
-		if _, planned := splitAddress(address); planned == port {
-			all = append(all, address)
-		}
-	}
-	all = append(all, configured)
-	if local != "" {
-		all = append(all, at(local))
-	}
-	return all
+func newRegistrar(c registrarConfig) *registrar {
+	return &registrar{registrarConfig: c, wake: make(signal, 1), recordedAt: -1, heard: time.Now()}
 }
 
 // run keeps the node registered until the member stops.
 func (r *registrar) run() {
 	pause := registerInterval
-	for r.sleep(pause) {
+	for r.wait(pause) {
 		registered, leaderless := r.isRegistered(), r.isLeaderless()
 		if registered {
 			r.resolved()
@@ -148,8 +91,8 @@ func (r *registrar) run() {
 			pause = registerInterval
 			continue
 		}
-		if leaderless && r.m.hints.Load() == nil {
-			r.m.readHints()
+		if leaderless && r.peers.hints.Load() == nil {
+			r.peers.readHints()
 		}
 		started := time.Now()
 		var excluded *exit.Error
@@ -158,14 +101,14 @@ func (r *registrar) run() {
 			r.resolved()
 			pause = registerInterval
 		case errors.As(err, &excluded) && r.isLeaderless(): // a node that hears from a leader is a member
-			r.m.node.fail(excluded)
+			r.fail(excluded)
 			return
 		default:
 			if !registered {
 				r.failed(err)
 			}
 			pause = min(2*max(pause, registerInterval), registerRetryMax)
-			if _, known := r.m.leader(); leaderless || !known {
+			if _, known := r.raft.leader(); leaderless || !known {
 				// An election may depend on this node's address. A silent host may have used up the interval already.
 				pause = registerInterval - time.Since(started)
 			}
@@ -173,8 +116,8 @@ func (r *registrar) run() {
 	}
 }
 
-// sleep waits for d or for a new leader. It returns false if the member stops.
-func (r *registrar) sleep(d time.Duration) bool {
+// wait waits for d or for a new leader. It returns false if the member stops.
+func (r *registrar) wait(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -182,7 +125,7 @@ func (r *registrar) sleep(d time.Duration) bool {
 		return true
 	case <-r.wake:
 		return true
-	case <-r.m.ctx.Done():
+	case <-r.ctx.Done():
 		return false
 	}
 }
@@ -190,22 +133,22 @@ func (r *registrar) sleep(d time.Duration) bool {
 // isRegistered reports whether this process is registered. It is also true while the image lags behind recordedAt, so
 // that a slow node does not register twice, and for a node that is leaving the quorum.
 func (r *registrar) isRegistered() bool {
-	img := r.m.machine.image.Load()
-	if img.NextOffset() <= r.recordedAt || isLeaving(img, r.m.self) {
+	img := r.machine.image.Load()
+	if img.NextOffset() <= r.recordedAt || isLeaving(img, r.self) {
 		return true
 	}
-	c, ok := img.Controller(r.m.self.NodeID)
+	c, ok := img.Controller(r.self.NodeID)
 	if !ok {
 		return false
 	}
 	record := c.Record()
-	return c.DirectoryID == r.m.self.Directory && slices.Equal(record.GetIncarnationId(), r.m.node.incarnation.Bytes())
+	return c.DirectoryID == r.self.Directory && slices.Equal(record.GetIncarnationId(), r.incarnation.Bytes())
 }
 
 // isLeaderless reports whether there has been no leader for leaderlessAfter.
 func (r *registrar) isLeaderless() bool {
-	if age := r.m.leaderContactAge(); age >= 0 && age < leaderlessAfter {
-		if _, known := r.m.leader(); known {
+	if age := r.raft.leaderContactAge(); age >= 0 && age < leaderlessAfter {
+		if _, known := r.raft.leader(); known {
 			r.heard = time.Now()
 		}
 	}
@@ -215,23 +158,23 @@ func (r *registrar) isLeaderless() bool {
 // attempt sends the registration to the peers, leader first. Followers cannot record it, but they learn the address,
 // which they may need to elect a leader. If this node leads, it records the address itself once a peer has verified it.
 func (r *registrar) attempt() error {
-	if len(r.m.otherServers()) == 0 {
-		alone := r.advertised()
-		r.address.Store(&alone)
+	if len(r.raft.otherServers()) == 0 {
+		alone := r.peers.advertised()
+		r.peers.address.Store(&alone)
 		return r.recordOwn()
 	}
-	found, failures := r.m.discoverPeers()
+	found, failures := r.discoverPeers()
 	if len(found) == 0 {
 		return fmt.Errorf("no other quorum node is reachable: %w", errors.Join(failures...))
 	}
 	slices.SortStableFunc(found, func(a, b peerStatus) int { return b.leads() - a.leads() })
 	local := ""
-	if r.m.cfg.Advertised.HostGuessed && r.candidate > 0 {
-		local = r.m.localHost(found[0].address)
+	if r.cfg.Advertised.HostGuessed && r.candidate > 0 {
+		local = r.localHost(found[0].address)
 	}
-	all := r.candidates(local)
+	all := r.peers.candidates(local)
 	err := r.propose(found, all[r.candidate%len(all)])
-	if errors.Is(err, errNoLeader) && r.m.raft.State() == raft.Leader {
+	if errors.Is(err, errNoLeader) && r.raft.State() == raft.Leader {
 		return r.recordOwn()
 	}
 	return err
@@ -239,10 +182,10 @@ func (r *registrar) attempt() error {
 
 // recordOwn registers through the local controller.
 func (r *registrar) recordOwn() error {
-	ctx, cancel := context.WithTimeout(r.m.ctx, registerTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, registerTimeout)
 	defer cancel()
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController"}
-	_, offset, err := active.DoAllowStale(ctx, r.m.loop, controller.RegisterController, r.own(), cause, fsm.RandomUUID(rand.Reader))
+	_, offset, err := active.DoAllowStale(ctx, r.loop, controller.RegisterController, r.peers.own(), cause, fsm.RandomUUID(rand.Reader))
 	if err == nil {
 		r.recordedAt = offset
 	}
@@ -251,12 +194,12 @@ func (r *registrar) recordOwn() error {
 
 // propose sends the registration to each node in turn until one records it.
 func (r *registrar) propose(found []peerStatus, address string) error {
-	r.tried.Store(&address)
+	r.peers.tried.Store(&address)
 	var failures []error
 	for _, f := range found {
-		offset, err := r.m.requestRegistration(f.address, r.recordFor(address))
-		if excluded := r.m.exclusionIn(err); excluded != nil {
-			if err = r.m.authenticateExclusion(f, found); err == nil {
+		offset, err := r.requestRegistration(f.address, r.peers.recordFor(address))
+		if excluded := r.exclusionIn(err); excluded != nil {
+			if err = r.authenticateExclusion(f, found); err == nil {
 				return excluded
 			}
 			failures = append(failures, fmt.Errorf("%s: unverified exclusion: %w", f.address, err))
@@ -264,23 +207,36 @@ func (r *registrar) propose(found []peerStatus, address string) error {
 		}
 		switch refusalCode(err) {
 		case controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER: // the peer verified the address but is not the controller
-			r.address.Store(&address)
+			r.peers.address.Store(&address)
 			continue
 		case controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION: // the peer cannot reach the address
 			r.candidate++
 			return err
 		}
 		if err == nil {
-			r.address.Store(&address)
+			r.peers.address.Store(&address)
 			r.recordedAt = offset
 			return nil
 		}
 		failures = append(failures, fmt.Errorf("%s: %s", f.address, status.Convert(err).Message()))
 	}
-	if r.address.Load() != nil {
+	if r.peers.address.Load() != nil {
 		return errNoLeader
 	}
 	return errors.Join(failures...)
+}
+
+// requestRegistration sends a registration to the node at address and returns its metadata offset.
+func (r *registrar) requestRegistration(address string, registration *metadatav1.ControllerRegistered) (int64, error) {
+	conn, err := r.peers.dialQuorum(address)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(r.ctx, registerTimeout)
+	defer cancel()
+	resp, err := quorumv1.NewQuorumServiceClient(conn).RegisterController(ctx, &quorumv1.RegisterControllerRequest{Registration: registration})
+	return resp.GetMetadataOffset(), err
 }
 
 // failed records a failed attempt. It warns once, when the failure becomes persistent.
@@ -292,11 +248,11 @@ func (r *registrar) failed(err error) {
 	}
 	r.failure.Store(now)
 	if !now.persistent() || r.warned {
-		r.m.logger.Debug("registration failed", "error", err)
+		r.logger.Debug("registration failed", "error", err)
 		return
 	}
 	r.warned = true
-	r.m.logger.Warn("this node cannot register with the active controller", "address", r.advertised(), "since", now.since.UTC().Format(time.RFC3339),
+	r.logger.Warn("this node cannot register with the active controller", "address", r.peers.advertised(), "since", now.since.UTC().Format(time.RFC3339),
 		"error", err)
 }
 
@@ -304,7 +260,7 @@ func (r *registrar) resolved() {
 	r.failure.Store(nil)
 	if r.warned {
 		r.warned = false
-		r.m.logger.Info("registered with the active controller", "address", r.advertised())
+		r.logger.Info("registered with the active controller", "address", r.peers.advertised())
 	}
 }
 
@@ -318,5 +274,5 @@ func (r *registrar) reason() string {
 	if t == nil || !t.persistent() {
 		return ""
 	}
-	return fmt.Sprintf("cannot register address %s with the active controller: %v", r.advertised(), t.err)
+	return fmt.Sprintf("cannot register address %s with the active controller: %v", r.peers.advertised(), t.err)
 }

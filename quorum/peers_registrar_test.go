@@ -12,10 +12,11 @@ import (
 func TestPersistentRegistrationFailureWarnsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		r := newRegistrar(&member{
+		node := &local{
 			cfg:    Config{Advertised: Endpoint{Host: "c1", Port: 9093}},
 			logger: hclog.New(&hclog.LoggerOptions{Output: &log}),
-		})
+		}
+		r := newRegistrar(registrarConfig{local: node, peers: &peers{peersConfig: peersConfig{local: node}}})
 		failFor := func(d time.Duration, want int) {
 			t.Helper()
 			for range d / time.Second {

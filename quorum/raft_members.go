@@ -46,3 +46,58 @@ func (c *committedConfiguration) votes(peer transport.PeerID) bool {
 	_, servers := c.load()
 	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == peer.ServerID() && s.Suffrage == raft.Voter })
 }
+
+// servers returns the members in Raft's latest configuration.
+func (r *raftNode) servers() []raft.Server {
+	future := r.GetConfiguration() // does not block
+	if future.Error() != nil {
+		return nil
+	}
+	return future.Configuration().Servers
+}
+
+// otherServers returns all members except this node.
+func (r *raftNode) otherServers() []transport.PeerID {
+	var others []transport.PeerID
+	for _, s := range r.servers() {
+		if p, err := transport.ParsePeerID(string(s.ID)); err == nil && p != r.self {
+			others = append(others, p)
+		}
+	}
+	return others
+}
+
+// voters returns the voters in Raft's latest configuration.
+func (r *raftNode) voters() []transport.PeerID {
+	var out []transport.PeerID
+	for _, s := range r.servers() {
+		if p, err := transport.ParsePeerID(string(s.ID)); err == nil && s.Suffrage == raft.Voter {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// otherVoters returns the voters except this node.
+func (r *raftNode) otherVoters() []transport.PeerID {
+	return slices.DeleteFunc(r.voters(), func(p transport.PeerID) bool { return p == r.self })
+}
+
+func (r *raftNode) memberIDs() (ids []int32) {
+	for _, server := range r.servers() {
+		if peer, err := transport.ParsePeerID(string(server.ID)); err == nil {
+			ids = append(ids, peer.NodeID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids) // an id has two members during a replacement
+}
+
+// members returns the membership according to the local log. It reads the commit index first, so that the configuration
+// is at least as new.
+func (r *raftNode) members() transport.Members {
+	commit, servers := r.CommitIndex(), r.servers()
+	return transport.Members{CommitIndex: commit, Voters: r.voters(), Has: func(p transport.PeerID) bool {
+		return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == p.ServerID() })
+	}}
+}

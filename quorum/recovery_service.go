@@ -44,7 +44,7 @@ func (s *recoveryService) Inspect(ctx context.Context, req *quorumv1.InspectRequ
 	for _, p := range out.GetBrokers() {
 		// A node that has not detected a rollback may just be behind a broker, so it compares only offsets that it has.
 		overlaps := p.GetAgeMs() <= rollbackTTL.Milliseconds() && p.GetApplied().GetNextMetadataOffset() <= out.GetStatus().GetNextMetadataOffset()
-		p.Lost = m != nil && (overlaps || out.GetStatus().GetRolledBack() != "") && m.lacksPosition(ctx, p)
+		p.Lost = m != nil && (overlaps || out.GetStatus().GetRolledBack() != "") && m.rollback.lacksPosition(ctx, p)
 	}
 	return out, nil
 }
@@ -101,16 +101,16 @@ func (n *Node) refuseIfServing(ctx context.Context) string {
 	if m == nil {
 		return ""
 	}
-	leader, ok := m.leader()
-	if !ok || m.rollbackReason() != "" {
+	leader, ok := m.raft.leader()
+	if !ok || m.rollback.reason() != "" {
 		return ""
 	}
-	if leader != m.self {
-		if found, err := m.find(ctx, leader); err == nil && found.status.GetRolledBack() != "" {
+	if leader != m.local.self {
+		if found, err := m.peers.find(ctx, leader); err == nil && found.status.GetRolledBack() != "" {
 			return ""
 		}
 	}
-	return fmt.Sprintf("node %d needs no recovery: node %d leads its quorum", m.self.NodeID, leader.NodeID)
+	return fmt.Sprintf("node %d needs no recovery: node %d leads its quorum", m.local.self.NodeID, leader.NodeID)
 }
 
 // stopMember stops Raft. The node then serves the same calls as before init. It must run inside n.exclusively.

@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skiffmq/skiff/internal/loglimit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/feed"
+	"github.com/skiffmq/skiff/quorum/history"
 )
 
 // Raft cannot notice that all its disks were rolled back together, for example to last night's machine images. Only the
@@ -24,44 +28,86 @@ const (
 	rollbackBarrierPause = 10 * time.Millisecond
 )
 
-// rollbackReason describes the evidence for a rollback, or returns "".
-func (m *member) rollbackReason() string {
-	if reason := m.rolledBack.Load(); reason != nil {
+type rollbackConfig struct {
+	*local
+	raft    *raftNode
+	machine *stateMachine
+	feed    *feed.Feed
+	history *history.Log // nil if the node keeps no history
+	// positions are the brokers' reports.
+	positions *brokerPositions
+	// snapshotIndex returns the Raft index of the last snapshot.
+	snapshotIndex func() uint64
+	// blockedByTransfer is called when Raft rejects an entry because a leadership transfer is in progress.
+	blockedByTransfer func()
+}
+
+// rollback detects that the quorum lacks metadata that a broker has applied.
+type rollback struct {
+	rollbackConfig
+	// brokerAhead wakes followLeadership when a broker reports metadata that the image lacks.
+	brokerAhead signal
+	// brokerReported wakes awaitBrokerPositions.
+	brokerReported signal
+	// entryLookups is the semaphore of hasOtherEntry, and lookupLog rate-limits its errors.
+	entryLookups chan struct{}
+	lookupLog    loglimit.Limiter
+	// rolledBack holds the result of reason, or nil.
+	rolledBack atomic.Pointer[string]
+}
+
+func newRollback(c rollbackConfig) *rollback {
+	return &rollback{
+		rollbackConfig: c, brokerAhead: make(signal, 1), brokerReported: make(signal, 1), entryLookups: make(chan struct{}, entryLookupsMax),
+	}
+}
+
+// reported is called after a broker's position has been recorded.
+func (r *rollback) reported(ctx context.Context, p *quorumv1.BrokerPosition) {
+	r.brokerReported.set()
+	if r.raft.State() == raft.Leader && r.lacksPosition(ctx, p) {
+		r.brokerAhead.set()
+	}
+}
+
+// reason describes the evidence for a rollback, or returns "".
+func (r *rollback) reason() string {
+	if reason := r.rolledBack.Load(); reason != nil {
 		return *reason
 	}
 	return ""
 }
 
-// checkRollback updates rollbackReason and reports whether it is set. Only followLeadership calls it.
-func (m *member) checkRollback() bool {
-	p := m.findLostPosition()
+// check updates the reason and reports whether it is set. Only followLeadership calls it.
+func (r *rollback) check() bool {
+	p := r.findLostPosition()
 	if p == nil {
-		m.rolledBack.Store(nil)
+		r.rolledBack.Store(nil)
 		return false
 	}
-	img := m.machine.image.Load()
+	img := r.machine.image.Load()
 	reason := fmt.Sprintf("the quorum's disks were rolled back: broker %d has metadata offset %d of controller epoch %d, which this quorum lacks (it is at offset %d, epoch %d)",
 		p.GetBrokerId(), p.GetApplied().GetNextMetadataOffset()-1, p.GetApplied().GetControllerEpoch(), img.AppliedOffset(), img.ControllerEpoch())
-	if m.rolledBack.Swap(&reason) == nil {
-		m.logger.Error("committed metadata is missing; this node will not act as the controller", "reason", reason,
+	if r.rolledBack.Swap(&reason) == nil {
+		r.logger.Error("committed metadata is missing; this node will not act as the controller", "reason", reason,
 			"fix", "run `skiff quorum recover --dry-run`; but if no disk was restored, stop that broker or add its certificate to tls.denied.peers")
 	}
 	return true
 }
 
 // findLostPosition returns a report that proves a rollback, or nil.
-func (m *member) findLostPosition() *quorumv1.BrokerPosition {
-	if m.raft.State() != raft.Leader {
+func (r *rollback) findLostPosition() *quorumv1.BrokerPosition {
+	if r.raft.State() != raft.Leader {
 		return nil
 	}
-	reports := m.node.positions.newerThan(rollbackTTL)
-	lacks := func(p *quorumv1.BrokerPosition) bool { return m.lacksPosition(m.ctx, p) }
+	reports := r.positions.newerThan(rollbackTTL)
+	lacks := func(p *quorumv1.BrokerPosition) bool { return r.lacksPosition(r.ctx, p) }
 	if !slices.ContainsFunc(reports, lacks) {
 		return nil
 	}
 	// This node may be deposed, or slower than the follower that serves the broker. A barrier excludes both: afterwards
 	// the image has everything that was committed before the reports arrived.
-	if m.rolledBack.Load() == nil && m.raftBarrier() != nil || m.machine.err() != nil {
+	if r.rolledBack.Load() == nil && r.raftBarrier() != nil || r.machine.err() != nil {
 		return nil
 	}
 	if i := slices.IndexFunc(reports, lacks); i >= 0 {
@@ -72,38 +118,31 @@ func (m *member) findLostPosition() *quorumv1.BrokerPosition {
 
 // raftBarrier commits and applies an entry that uses no metadata offset. It retries while this node leads, because
 // a slow disk, a long log or a leadership transfer that fails must not disable the check.
-func (m *member) raftBarrier() error {
-	for term := m.raft.CurrentTerm(); ; {
-		ctx, cancel := context.WithTimeout(m.ctx, rollbackBarrierTimeout)
-		err := awaitFuture(ctx, m.raft.Barrier(rollbackBarrierTimeout))
+func (r *rollback) raftBarrier() error {
+	for term := r.raft.CurrentTerm(); ; {
+		ctx, cancel := context.WithTimeout(r.ctx, rollbackBarrierTimeout)
+		err := awaitFuture(ctx, r.raft.Barrier(rollbackBarrierTimeout))
 		cancel()
 		timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, raft.ErrEnqueueTimeout)
 		transferring := errors.Is(err, raft.ErrLeadershipTransferInProgress)
 		if transferring {
-			m.exitIfTransferStuck()
+			r.blockedByTransfer()
 		}
-		if err == nil || !timedOut && !transferring || !m.leadsIn(term) {
+		if err == nil || !timedOut && !transferring || !r.raft.leadsIn(term) {
 			return err
 		}
 		select {
 		case <-time.After(rollbackBarrierPause):
-		case <-m.ctx.Done():
-			return m.ctx.Err()
+		case <-r.ctx.Done():
+			return r.ctx.Err()
 		}
 	}
 }
 
-// rollbackExpiry returns a channel that fires when the evidence must be checked again, or nil if there is none.
-func (m *member) rollbackExpiry() <-chan time.Time {
-	if m.rolledBack.Load() == nil {
+// expiry returns a channel that fires when the evidence must be checked again, or nil if there is none.
+func (r *rollback) expiry() <-chan time.Time {
+	if r.rolledBack.Load() == nil {
 		return nil
 	}
 	return time.After(time.Second)
-}
-
-// recheckRollback stops or starts the controller if the evidence has changed.
-func (m *member) recheckRollback() {
-	if before := m.rolledBack.Load() != nil; m.checkRollback() != before {
-		m.hintLeadership()
-	}
 }

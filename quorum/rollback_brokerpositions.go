@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -94,11 +93,8 @@ func (s *recoveryService) ReportPosition(ctx context.Context, req *quorumv1.Repo
 	s.node.positions.record(p, sender)
 	resp := &quorumv1.ReportPositionResponse{Upload: s.node.relays.isWaiting(p.GetBrokerId())}
 	if m := s.node.member.Load(); m != nil {
-		m.brokerReported.set()
-		if m.raft.State() == raft.Leader && m.lacksPosition(ctx, p) {
-			m.brokerAhead.set()
-		}
-		resp.RolledBack = m.rollbackReason()
+		m.rollback.reported(ctx, p)
+		resp.RolledBack = m.rollback.reason()
 	}
 	return resp, nil
 }

@@ -16,35 +16,35 @@ const coldStartWait = 3 * time.Second
 
 // isColdStart reports whether the quorum may have had no active controller since this process started. It has had one if
 // the process is registered, or if the last leader that it heard from has claimed. Registering alone can take seconds.
-func (m *member) isColdStart() bool {
-	img := m.machine.image.Load()
-	if self, ok := img.Controller(m.self.NodeID); ok && self.IncarnationID == m.node.incarnation {
+func (r *rollback) isColdStart() bool {
+	img := r.machine.image.Load()
+	if self, ok := img.Controller(r.self.NodeID); ok && self.IncarnationID == r.incarnation {
 		return false
 	}
-	if term := m.network.Heard().Term; img.ClaimOffset() >= 0 && term == uint64(img.ControllerEpoch()-img.EpochBase()) {
+	if term := r.raft.network.Heard().Term; img.ClaimOffset() >= 0 && term == uint64(img.ControllerEpoch()-img.EpochBase()) {
 		return false
 	}
-	return img.ClaimOffset() >= 0 || m.logHasClaim() // brokers receive nothing before the first claim of a lineage
+	return img.ClaimOffset() >= 0 || r.logHasClaim() // brokers receive nothing before the first claim of a lineage
 }
 
 // awaitBrokerPositions delays the leader of term until the brokers have reported their positions. The disks may have
 // been rolled back while the quorum was down, and even the claim would then reuse a metadata offset (ADR 0075).
-func (m *member) awaitBrokerPositions(term uint64) {
-	if m.raftBarrier() != nil { // until the log is applied, the image lacks the latest brokers
+func (r *rollback) awaitBrokerPositions(term uint64) {
+	if r.raftBarrier() != nil { // until the log is applied, the image lacks the latest brokers
 		return
 	}
 	timeout := time.After(coldStartWait)
-	for m.leadsIn(term) && m.isColdStart() {
-		missing := awaitedBrokers(m.machine.image.Load(), m.node.positions.newerThan(rollbackTTL))
+	for r.raft.leadsIn(term) && r.isColdStart() {
+		missing := awaitedBrokers(r.machine.image.Load(), r.positions.newerThan(rollbackTTL))
 		if len(missing) == 0 {
 			return
 		}
 		select {
-		case <-m.brokerReported:
+		case <-r.brokerReported:
 		case <-timeout:
-			m.logger.Warn("brokers did not report after the restart of the quorum; continuing without them", "brokers", missing, "duration", coldStartWait)
+			r.logger.Warn("brokers did not report after the restart of the quorum; continuing without them", "brokers", missing, "duration", coldStartWait)
 			return
-		case <-m.ctx.Done():
+		case <-r.ctx.Done():
 			return
 		}
 	}
@@ -66,10 +66,10 @@ func awaitedBrokers(img *fsm.Image, reports []*quorumv1.BrokerPosition) []int32 
 
 // logHasClaim reports whether the Raft log has a claim that is not applied yet, as it does after a restart. The first
 // command in a log is always a claim. An unreadable entry counts as one, which is the safe answer.
-func (m *member) logHasClaim() bool {
-	for index := m.snaps.index.Load() + 1; index <= m.raft.LastIndex(); index++ {
+func (r *rollback) logHasClaim() bool {
+	for index := r.snapshotIndex() + 1; index <= r.raft.LastIndex(); index++ {
 		var entry raft.Log
-		if m.entries.GetLog(index, &entry) != nil || entry.Type == raft.LogCommand {
+		if r.raft.entries.GetLog(index, &entry) != nil || entry.Type == raft.LogCommand {
 			return true
 		}
 	}

@@ -21,8 +21,8 @@ const entryLookupsMax = 8
 // After a rollback, Raft uses the same terms again, so the quorum can reach the broker's position with other records.
 // Those were decided at another time, so the time of the last batch is compared too. The digest would not do, because
 // it also differs on a broker that has folded the right entries wrongly.
-func (m *member) lacksPosition(ctx context.Context, p *quorumv1.BrokerPosition) bool {
-	img, applied := m.machine.image.Load(), recovery.PositionFromProto(p.GetApplied())
+func (r *rollback) lacksPosition(ctx context.Context, p *quorumv1.BrokerPosition) bool {
+	img, applied := r.machine.image.Load(), recovery.PositionFromProto(p.GetApplied())
 	switch {
 	case !proto.Equal(p.GetLineage(), img.Lineage().ID.Proto()):
 		return false
@@ -33,18 +33,18 @@ func (m *member) lacksPosition(ctx context.Context, p *quorumv1.BrokerPosition) 
 	case applied.Next == img.NextOffset():
 		return p.GetLastBatchTimeMs() != img.LastBatchTimeMs()
 	}
-	other, err := m.hasOtherEntry(ctx, applied, p.GetLastBatchTimeMs())
+	other, err := r.hasOtherEntry(ctx, applied, p.GetLastBatchTimeMs())
 	if err != nil && ctx.Err() == nil {
-		if suppressed, due := m.lookupLog.Allow("lookup"); due {
-			m.logger.Warn("could not compare a broker's metadata with the history", "metadata_offset", applied.Next-1, "error", err, "suppressed", suppressed)
+		if suppressed, due := r.lookupLog.Allow("lookup"); due {
+			r.logger.Warn("could not compare a broker's metadata with the history", "metadata_offset", applied.Next-1, "error", err, "suppressed", suppressed)
 		}
 	}
 	return other
 }
 
 // hasDiverged implements [rpc.Deps.HasDiverged].
-func (m *member) hasDiverged(ctx context.Context, req *controllerv1.FollowRequest) bool {
-	return req.GetLastBatchTimeMs() != 0 && m.lacksPosition(ctx, &quorumv1.BrokerPosition{
+func (r *rollback) hasDiverged(ctx context.Context, req *controllerv1.FollowRequest) bool {
+	return req.GetLastBatchTimeMs() != 0 && r.lacksPosition(ctx, &quorumv1.BrokerPosition{
 		Lineage: req.GetLineage(), LastBatchTimeMs: req.GetLastBatchTimeMs(),
 		Applied: &quorumv1.Position{ControllerEpoch: req.GetControllerEpoch(), NextMetadataOffset: req.GetNextMetadataOffset()},
 	})
@@ -52,14 +52,14 @@ func (m *member) hasDiverged(ctx context.Context, req *controllerv1.FollowReques
 
 // hasOtherEntry reports whether this node's log differs from one that ends at end with a batch of timeMs. It returns
 // false if the node no longer keeps that part of the log.
-func (m *member) hasOtherEntry(ctx context.Context, end recovery.Position, timeMs int64) (bool, error) {
+func (r *rollback) hasOtherEntry(ctx context.Context, end recovery.Position, timeMs int64) (bool, error) {
 	select {
-	case m.entryLookups <- struct{}{}:
-		defer func() { <-m.entryLookups }()
+	case r.entryLookups <- struct{}{}:
+		defer func() { <-r.entryLookups }()
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}
-	entry, err := m.entryContaining(ctx, end.Next-1)
+	entry, err := r.entryContaining(ctx, end.Next-1)
 	if entry == nil || err != nil {
 		return false, err
 	}
@@ -77,12 +77,12 @@ func (m *member) hasOtherEntry(ctx context.Context, end recovery.Position, timeM
 
 // entryContaining returns the entry with the record at a metadata offset, from the feed or the history. It returns nil
 // if neither has it.
-func (m *member) entryContaining(ctx context.Context, offset int64) (*controllerv1.EntryApplied, error) {
-	found := m.feed.Containing(offset)
-	if found != nil || m.history.log() == nil {
+func (r *rollback) entryContaining(ctx context.Context, offset int64) (*controllerv1.EntryApplied, error) {
+	found := r.feed.Containing(offset)
+	if found != nil || r.history == nil {
 		return found, nil
 	}
-	err := m.history.log().Pieces(ctx, m.plan.LineageID(), offset, func(p history.Piece) error {
+	err := r.history.Pieces(ctx, r.plan.LineageID(), offset, func(p history.Piece) error {
 		entries, err := p.Entries()
 		if err != nil {
 			return err

@@ -32,34 +32,39 @@ func answerUnformatted(any, grpc.ServerStream) error {
 
 // newServer returns the gRPC server of an initialised node.
 func (m *member) newServer() *grpc.Server {
-	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.cfg.Panics, m.node.authorizer)...)
+	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.local.cfg.Panics, m.node.authorizer)...)
 	services := m.node.authorizer.Registrar(server)
 	quorumv1.RegisterQuorumServiceServer(services, &service{node: m.node})
 	quorumv1.RegisterRecoveryServiceServer(services, &recoveryService{node: m.node})
 	quorumv1.RegisterHistoryServiceServer(services, m.history.service)
-	quorumv1.RegisterHealthServiceServer(services, newHealthService(m))
+	quorumv1.RegisterHealthServiceServer(services, newHealthService(m.machine.image.Load, m.sendImage))
 	rpc.RegisterServices(services, rpc.Deps{
-		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
-		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, HasDiverged: m.hasDiverged, Panics: m.cfg.Panics,
+		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m.raft, m.machine, m.peers},
+		DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.local.logger.Named("rpc"),
+		TokenSecret: m.local.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, HasDiverged: m.rollback.hasDiverged, Panics: m.local.cfg.Panics,
 		CheckLockout: m.checkLockout, BrokerName: m.node.certificates().BrokerName,
 	})
 	return server
 }
 
-// rpcView adapts a member to rpc.NodeView.
-type rpcView struct{ m *member }
+// rpcView implements rpc.NodeView.
+type rpcView struct {
+	raft    *raftNode
+	machine *stateMachine
+	peers   *peers
+}
 
 var _ rpc.NodeView = rpcView{}
 
 // LeaderContactAge implements rpc.NodeView.
-func (v rpcView) LeaderContactAge() time.Duration { return v.m.leaderContactAge() }
+func (v rpcView) LeaderContactAge() time.Duration { return v.raft.leaderContactAge() }
 
 // ActiveController implements rpc.NodeView.
-func (v rpcView) ActiveController() string { return v.m.leaderAddress() }
+func (v rpcView) ActiveController() string { return v.peers.leaderAddress() }
 
 // Fault implements rpc.NodeView.
 func (v rpcView) Fault() string {
-	if f := v.m.machine.fault.Load(); f != nil {
+	if f := v.machine.fault.Load(); f != nil {
 		return f.Error()
 	}
 	return ""

@@ -37,13 +37,13 @@ func (c ArchiveConfig) withDefaults() ArchiveConfig {
 
 // newArchive returns nil if archiving is disabled.
 func (m *member) newArchive() *archive.Archive {
-	c := m.cfg.Archive
+	c := m.local.cfg.Archive
 	if c.Dir == "" {
 		return nil
 	}
 	return archive.New(archive.Config{
-		Dir: c.Dir, NodeID: m.self.NodeID, Interval: c.Interval, RetentionCount: max(c.RetentionCount, 0), RetentionAge: c.RetentionAge,
-		Image: m.imageToArchive, Logger: m.logger.Named("archive"),
+		Dir: c.Dir, NodeID: m.local.self.NodeID, Interval: c.Interval, RetentionCount: max(c.RetentionCount, 0), RetentionAge: c.RetentionAge,
+		Image: m.imageToArchive, Logger: m.local.logger.Named("archive"),
 	})
 }
 

@@ -37,7 +37,7 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 	}
 	return m.sendImage(stream.Context(), s.node.saves, req.GetAsOf(), func(img *fsm.Image, save *snapshotSave) error {
 		begin := &quorumv1.SaveSnapshotBegin{
-			NodeId: m.self.NodeID, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(),
+			NodeId: m.local.self.NodeID, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(),
 			NextMetadataOffset: img.NextOffset(), Partitions: int64(img.NumPartitions()),
 		}
 		if err := stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_Begin{Begin: begin}}); err != nil {
@@ -54,29 +54,32 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 	})
 }
 
+// imageSender is the type of member.sendImage.
+type imageSender func(ctx context.Context, slots chan struct{}, asOf *quorumv1.AsOf, send func(*fsm.Image, *snapshotSave) error) error
+
 // sendImage calls send with the image at asOf. slots limits the concurrent calls.
 func (m *member) sendImage(ctx context.Context, slots chan struct{}, asOf *quorumv1.AsOf, send func(*fsm.Image, *snapshotSave) error) error {
 	if f := m.machine.fault.Load(); f != nil {
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
-			fmt.Sprintf("node %d cannot save a snapshot because its metadata is faulty: %v", m.self.NodeID, f), m.leaderAddress())
+			fmt.Sprintf("node %d cannot save a snapshot because its metadata is faulty: %v", m.local.self.NodeID, f), m.peers.leaderAddress())
 	}
 	if m.feed.Image() == nil {
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED,
-			fmt.Sprintf("node %d is joining the quorum and has no metadata yet", m.self.NodeID), m.leaderAddress())
+			fmt.Sprintf("node %d is joining the quorum and has no metadata yet", m.local.self.NodeID), m.peers.leaderAddress())
 	}
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	default:
 		return rpc.Refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
-			fmt.Sprintf("node %d is already sending %d snapshots; try again later", m.self.NodeID, cap(slots)), "")
+			fmt.Sprintf("node %d is already sending %d snapshots; try again later", m.local.self.NodeID, cap(slots)), "")
 	}
 	img, err := m.history.service.ImageAsOf(ctx, asOf)
 	if err != nil {
 		return err
 	}
 	save := &snapshotSave{sent: make(chan error, 1)}
-	go func() { save.sent <- m.cfg.Panics.Catch("SaveSnapshot", func() error { return send(img, save) }) }()
+	go func() { save.sent <- m.local.cfg.Panics.Catch("SaveSnapshot", func() error { return send(img, save) }) }()
 	return save.await(ctx)
 }
 

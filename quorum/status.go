@@ -1,8 +1,6 @@
 package quorum
 
 import (
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +11,6 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/archive"
-	"github.com/skiffmq/skiff/quorum/transport"
 )
 
 // Status is a node's state and its view of the quorum.
@@ -65,16 +62,16 @@ func (n *Node) Status() Status {
 		s.NotReady = n.unformattedReason()
 		return s
 	}
-	s.Formatted, s.ClusterID = true, m.plan.ClusterID
+	s.Formatted, s.ClusterID = true, m.local.plan.ClusterID
 	m.fillStatus(&s)
 	return s
 }
 
 func (m *member) fillStatus(s *Status) {
 	s.RaftState, s.Term = m.raft.State().String(), m.raft.CurrentTerm()
-	s.LeaderID, s.Members = m.statusLeader(), m.memberIDs()
-	s.Image, s.Active, s.ActiveController = m.machine.image.Load(), m.loop.Active(), m.leaderAddress()
-	s.LeaderContactAge = m.leaderContactAge()
+	s.LeaderID, s.Members = m.raft.leaderID(), m.raft.memberIDs()
+	s.Image, s.Active, s.ActiveController = m.machine.image.Load(), m.loop.Active(), m.peers.leaderAddress()
+	s.LeaderContactAge = m.raft.leaderContactAge()
 	s.LastIndex, s.CommitIndex, s.AppliedIndex = m.raft.LastIndex(), m.raft.CommitIndex(), m.raft.AppliedIndex()
 	s.SnapshotIndex = m.snaps.index.Load()
 	if m.archive != nil {
@@ -88,63 +85,6 @@ func (m *member) fillStatus(s *Status) {
 	s.NotReady = m.notReady(s)
 	s.Ready = s.NotReady == ""
 	s.NotRegistered = m.registrar.reason()
-}
-
-func (m *member) memberIDs() (ids []int32) {
-	for _, server := range m.servers() {
-		if peer, err := transport.ParsePeerID(string(server.ID)); err == nil {
-			ids = append(ids, peer.NodeID)
-		}
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids) // an id has two members during a replacement
-}
-
-func (m *member) statusLeader() int32 {
-	if leader, ok := m.leader(); ok {
-		return leader.NodeID
-	}
-	return -1
-}
-
-// leaderSilenceMax is how many heartbeat timeouts a follower stays ready without leader contact.
-const leaderSilenceMax = 4
-
-// notReady returns why the node is not ready, or "".
-func (m *member) notReady(s *Status) string {
-	switch {
-	case s.Frozen != "":
-		return "image: " + s.Frozen
-	case m.rollbackReason() != "":
-		return "quorum: " + m.rollbackReason() + "; run `skiff quorum recover --dry-run`"
-	case m.stall.Load() != nil:
-		return m.stallReason()
-	case s.LeaderID < 0:
-		return "quorum: no leader" + m.peerProblems()
-	case s.LeaderContactAge < 0 || s.LeaderContactAge > leaderSilenceMax*m.cfg.timeout():
-		return fmt.Sprintf("quorum: no contact with the leader for %s", s.LeaderContactAge.Round(time.Millisecond))
-	case s.CommitIndex == 0 || s.AppliedIndex < s.CommitIndex:
-		return fmt.Sprintf("quorum: catching up, applied index %d of %d", s.AppliedIndex, s.CommitIndex)
-	case s.Image == nil || s.Image.ClaimOffset() < 0:
-		return "quorum: waiting for the first active controller"
-	case m.raft.State() == raft.Leader && !s.Active:
-		return "quorum: elected leader, not yet the active controller"
-	case !m.committed.votes(m.self): // a rolling restart must not go on to the next node yet
-		return "quorum: this node is not a voter"
-	}
-	return ""
-}
-
-// peerProblems lists the peers that cannot be reached.
-func (m *member) peerProblems() string {
-	problems := m.layer.Problems()
-	lines := make([]string, 0, len(problems))
-	for peer, p := range problems {
-		lines = append(lines, fmt.Sprintf("; peer %d unreachable since %s: %v", peer.NodeID, p.Since.UTC().Format(time.RFC3339),
-			strings.ReplaceAll(p.Err.Error(), "\n", "; ")))
-	}
-	slices.Sort(lines)
-	return strings.Join(lines, "")
 }
 
 // statusProto returns the status in its wire form.
@@ -177,12 +117,12 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		out.Unconfirmed, out.Level = !img.Confirmed(), img.Level()
 	}
 	if m := n.member.Load(); m != nil {
-		out.Voters, out.DiskLow = m.votersProto(), m.space.low.Load()
-		out.SecondQuorum, out.RolledBack = m.secondQuorumText(), m.rollbackReason()
-		out.DiskStalled, out.PeerProblems = m.stallReason(), m.peerProblemsProto()
-		out.Learners, out.CopyingHistory = m.serversProto(raft.Nonvoter), m.history.backfill.CopyingPrefix()
+		out.Voters, out.DiskLow = m.peers.votersProto(), m.space.low.Load()
+		out.SecondQuorum, out.RolledBack = m.successor.secondQuorumText(), m.rollback.reason()
+		out.DiskStalled, out.PeerProblems = m.watchdog.reason(), m.peers.problemsProto()
+		out.Learners, out.CopyingHistory = m.peers.serversProto(raft.Nonvoter), m.history.backfill.CopyingPrefix()
 		if s.Active {
-			out.Membership = m.membershipProto(m.reconciler.state(), fsm.QuorumVoter{})
+			out.Membership = m.voters.membershipProto(m.voters.state(), fsm.QuorumVoter{})
 		}
 	}
 	return out
@@ -196,23 +136,4 @@ func (v *view) state() quorumv1.NodeState {
 		return quorumv1.NodeState_NODE_STATE_PREPARED
 	}
 	return quorumv1.NodeState_NODE_STATE_UNFORMATTED
-}
-
-// votersProto returns the voters with their advertised addresses.
-func (m *member) votersProto() []*quorumv1.Voter { return m.serversProto(raft.Voter) }
-
-func (m *member) serversProto(suffrage raft.ServerSuffrage) []*quorumv1.Voter {
-	var out []*quorumv1.Voter
-	for _, server := range m.servers() {
-		peer, err := transport.ParsePeerID(string(server.ID))
-		if err != nil || server.Suffrage != suffrage {
-			continue
-		}
-		address := m.node.book.Public(peer)
-		if peer == m.self {
-			address = m.registrar.proposed()
-		}
-		out = append(out, &quorumv1.Voter{NodeId: peer.NodeID, DirectoryId: peer.Directory.Bytes(), Address: address})
-	}
-	return out
 }

@@ -36,82 +36,71 @@ type secondQuorum struct {
 
 // outlives reports whether this node keeps running although it has met a successor. It also returns true if it cannot
 // decide yet; Raft then dials again.
-func (m *member) outlives(by transport.Successor) bool {
-	if !m.second.recorded.Load().Is(by.Lineage) {
-		if !m.serving.Load() {
+func (s *successor) outlives(by transport.Successor) bool {
+	if !s.second.recorded.Load().Is(by.Lineage) {
+		if !s.raft.serving.Load() {
 			return true
 		}
 		// Old nodes that restart together can elect a leader before the successor responds. That leader does not count.
-		if time.Since(m.node.opened) < electionAllowance {
+		if time.Since(s.opened) < electionAllowance {
 			return false
 		}
-		if age := m.leaderContactAge(); age < 0 || age > electionAllowance {
+		if age := s.raft.leaderContactAge(); age < 0 || age > electionAllowance {
 			return false
 		}
-		theirs, err := m.node.fetchStatus(m.ctx, by.Address)
-		if theirs.GetPlan().GetSnapshot().GetEndsRunning() && m.node.book.IsGiven(by.Address) {
+		theirs, err := s.peers.fetchStatus(s.ctx, by.Address)
+		if theirs.GetPlan().GetSnapshot().GetEndsRunning() && s.peers.book.IsGiven(by.Address) {
 			return false
 		}
-		if err != nil || !m.hasWorkingLeader() || !m.second.deciding.CompareAndSwap(false, true) {
+		if err != nil || !s.raft.hasWorkingLeader() || !s.second.deciding.CompareAndSwap(false, true) {
 			return true
 		}
-		defer m.second.deciding.Store(false)
-		recorded, err := identity.MarkSecondQuorum(m.cfg.DataDir, by)
+		defer s.second.deciding.Store(false)
+		recorded, err := identity.MarkSecondQuorum(s.cfg.DataDir, by)
 		if err != nil {
-			m.logger.Error("could not record the second quorum in the data directory", "error", err)
+			s.logger.Error("could not record the second quorum in the data directory", "error", err)
 		}
-		m.second.recorded.Store(recorded)
+		s.second.recorded.Store(recorded)
 	}
-	m.second.seen.Store(new(time.Now()))
-	m.successorHint.set() // keeps confirmSuccessor checking until the second quorum is gone
-	if suppressed, due := m.successorLog.Allow("second quorum"); due {
-		m.logger.Error("the cluster has a second quorum; this one keeps running", "address", by.Address, "lineage", by.Lineage.String(),
+	s.second.seen.Store(new(time.Now()))
+	s.hint.set() // keeps confirm checking until the second quorum is gone
+	if suppressed, due := s.logLimit.Allow("second quorum"); due {
+		s.logger.Error("the cluster has a second quorum; this one keeps running", "address", by.Address, "lineage", by.Lineage.String(),
 			"suppressed", suppressed, "fix", `stop one of them; see "Two quorums" in docs/operate/recovery.md`)
 	}
 	return true
 }
 
-// hasWorkingLeader reports whether the quorum had a leader a moment ago. Raft's state is not enough, because it is
-// stale after a pause of the process.
-func (m *member) hasWorkingLeader() bool {
-	last := m.raft.LastContact()
-	if m.raft.State() == raft.Leader {
-		last = m.leaderVerified()
-	}
-	_, known := m.leader()
-	return known && time.Since(last) < leaderSilenceMax*m.cfg.timeout()
-}
-
 // secondQuorumText describes both quorums, or returns "" if there is only this one.
-func (m *member) secondQuorumText() string {
-	if seen := m.second.seen.Load(); seen == nil || time.Since(*seen) > secondQuorumTTL {
+func (s *successor) secondQuorumText() string {
+	if seen := s.second.seen.Load(); seen == nil || time.Since(*seen) > secondQuorumTTL {
 		return ""
 	}
 	return fmt.Sprintf("the cluster has two quorums: the original with lineage %s on node %d, and a recovered one with %s",
-		m.plan.LineageID(), m.self.NodeID, m.second.recorded.Load())
+		s.plan.LineageID(), s.self.NodeID, s.second.recorded.Load())
 }
 
 // alertPeers makes the followers look for the second quorum. They rarely dial, so they would not meet it before the
 // next election.
-func (m *member) alertPeers() {
-	if m.secondQuorumText() == "" || m.raft.State() != raft.Leader {
+func (s *successor) alertPeers() {
+	if s.secondQuorumText() == "" || s.raft.State() != raft.Leader {
 		return
 	}
-	for _, peer := range m.otherServers() {
-		if err := m.alertPeer(peer); err != nil {
-			m.logger.Debug("could not alert a peer to the second quorum", "peer", peer.String(), "error", err)
+	for _, peer := range s.raft.otherServers() {
+		if err := s.alertPeer(peer); err != nil {
+			s.logger.Debug("could not alert a peer to the second quorum", "peer", peer.String(), "error", err)
 		}
 	}
 }
 
-func (m *member) alertPeer(peer transport.PeerID) error {
-	ctx, cancel := context.WithTimeout(m.ctx, 2*statusTimeout)
+func (s *successor) alertPeer(peer transport.PeerID) error {
+	ctx, cancel := context.WithTimeout(s.ctx, 2*statusTimeout)
 	defer cancel()
-	found, err := m.find(ctx, peer)
+	found, err := s.peers.find(ctx, peer)
 	if err != nil {
 		return err
 	}
-	conn, err := m.node.dialQuorum(found.address)
+	conn, err := s.peers.dialQuorum(found.address)
 	if err != nil {
 		return err
 	}
@@ -120,10 +109,10 @@ func (m *member) alertPeer(peer transport.PeerID) error {
 	return err
 }
 
-// FindSuccessor wakes confirmSuccessor.
+// FindSuccessor wakes successor.confirm.
 func (s *recoveryService) FindSuccessor(context.Context, *quorumv1.FindSuccessorRequest) (*quorumv1.FindSuccessorResponse, error) {
 	if m := s.node.member.Load(); m != nil {
-		m.successorHint.set()
+		m.successor.hint.set()
 	}
 	return &quorumv1.FindSuccessorResponse{}, nil
 }

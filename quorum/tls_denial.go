@@ -36,32 +36,32 @@ func (n *Node) certificates() controller.Certificates {
 
 // adviseDenial logs the command that denies the certificate of a member that has left. The quorum cannot deny it by itself:
 // after Kafka's RemoveRaftVoter or an automatic join, a node often returns with the same certificate and an empty disk.
-func (m *member) adviseDenial(id int32) {
-	if m.cfg.TLS == nil {
+func (v *voters) adviseDenial(id int32) {
+	if v.cfg.TLS == nil {
 		return
 	}
-	_, replaced := m.reconciler.state().Target(id)
-	m.logger.Warn("the certificate of a former quorum node works until it is denied", "node", id,
-		"fix", "if `skiff pki denied` does not list it and no process needs it, run `"+access.DenyCommand(m.cfg.TLS.NodePolicy().Cluster, id, replaced)+"`")
+	_, replaced := v.state().Target(id)
+	v.logger.Warn("the certificate of a former quorum node works until it is denied", "node", id,
+		"fix", "if `skiff pki denied` does not list it and no process needs it, run `"+access.DenyCommand(v.cfg.TLS.NodePolicy().Cluster, id, replaced)+"`")
 }
 
 // checkLockout implements [rpc.Deps.CheckLockout]. A member that does not respond may be denied, for example because its
 // machine was stolen.
 func (m *member) checkLockout(ctx context.Context, list principal.DenyList) error {
-	if m.cfg.TLS == nil {
+	if m.local.cfg.TLS == nil {
 		return nil
 	}
 	var addresses []string
-	for _, peer := range m.otherServers() {
-		addresses = append(addresses, m.publicAddress(peer))
+	for _, peer := range m.raft.otherServers() {
+		addresses = append(addresses, m.peers.publicAddress(peer))
 	}
-	running, _ := m.node.fetchStatuses(ctx, addresses)
+	running, _ := m.peers.fetchStatuses(ctx, addresses)
 	for _, node := range append(running, peerStatus{status: m.node.statusProto()}) {
 		certificate, err := x509.ParseCertificate(node.status.GetTls().GetCertificate())
 		if err != nil {
 			continue // a node without TLS, or an older build
 		}
-		holder, err := m.cfg.TLS.Holder(certificate)
+		holder, err := m.local.cfg.TLS.Holder(certificate)
 		if name, denied := list.Covers(holder); err == nil && denied {
 			return fmt.Errorf("%s covers the certificate of quorum node %d, which is running; first give the node a new certificate, stop it, or run `skiff quorum remove %[2]d`",
 				name, node.status.GetNodeId())

@@ -38,15 +38,15 @@ func (s *service) Join(ctx context.Context, req *quorumv1.JoinRequest) (*quorumv
 	if err != nil {
 		return nil, err
 	}
-	if err := m.confirmActive(ctx); err != nil {
+	if err := m.registry.confirmActive(ctx); err != nil {
 		return nil, err
 	}
-	refusal, err := m.join(ctx, who, req.GetDryRun())
+	refusal, err := m.voters.join(ctx, who, req.GetDryRun())
 	return &quorumv1.JoinResponse{Refusal: refusal}, err
 }
 
-func (m *member) join(ctx context.Context, who transport.PeerID, dryRun bool) (refusal string, err error) {
-	id, state := who.NodeID, m.reconciler.state()
+func (v *voters) join(ctx context.Context, who transport.PeerID, dryRun bool) (refusal string, err error) {
+	id, state := who.NodeID, v.state()
 	target, known := state.Target(id)
 	if !known {
 		return fmt.Sprintf("node %d was removed from the quorum or has never been in it; to add it, run `skiff quorum add %d@HOST:PORT`", id, id), nil
@@ -60,20 +60,20 @@ func (m *member) join(ctx context.Context, who transport.PeerID, dryRun bool) (r
 			old = append(old, transport.PeerID(other.ID))
 		}
 	}
-	if refusal := m.checkStopped(ctx, old); refusal != "" || dryRun {
+	if refusal := v.checkStopped(ctx, old); refusal != "" || dryRun {
 		return refusal, nil
 	}
-	address, refusal := m.inheritedAddress(ctx, who, old)
+	address, refusal := v.inheritedAddress(ctx, who, old)
 	if refusal != "" {
 		return refusal, nil
 	}
-	if !m.goneLongEnough(ctx, old, address) {
+	if !v.goneLongEnough(ctx, old, address) {
 		return fmt.Sprintf("the old directory of node %d must be silent for %s first", id, joinSilence), nil
 	}
-	if now, _ := m.reconciler.state().Target(id); now.ID != target.ID {
+	if now, _ := v.state().Target(id); now.ID != target.ID {
 		return fmt.Sprintf("another request has just changed node %d", id), nil
 	}
-	_, err = m.changeQuorum(ctx, &quorumv1.ChangeQuorumRequest{
+	_, err = v.changeQuorum(ctx, &quorumv1.ChangeQuorumRequest{
 		Change: quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE, NodeId: id, DirectoryId: who.Directory.Bytes(), Address: address,
 		Cause: &metadatav1.Cause{Principal: "controller"},
 	})
@@ -86,46 +86,30 @@ func (m *member) join(ctx context.Context, who transport.PeerID, dryRun bool) (r
 // goneLongEnough reports whether the old directories have been gone for joinSilence. A leader knows only its own term.
 // After a failover, it also counts how long the empty node has been running at their address. Otherwise each failover
 // would restart the wait.
-func (m *member) goneLongEnough(ctx context.Context, old []transport.PeerID, address string) bool {
+func (v *voters) goneLongEnough(ctx context.Context, old []transport.PeerID, address string) bool {
 	silence := never
 	for _, p := range old {
-		silence = min(silence, m.reconciler.silence(p))
+		silence = min(silence, v.silence(p))
 	}
-	return silence >= joinSilence || silence >= joinSilenceMin && m.node.uptimeAt(ctx, address) >= joinSilence
-}
-
-// uptimeAt returns how long the node at address has been running, or 0 if it does not respond.
-func (n *Node) uptimeAt(ctx context.Context, address string) time.Duration {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	conn, err := n.dialQuorum(address)
-	if err != nil {
-		return 0
-	}
-	defer conn.Close()
-	found, err := quorumv1.NewRecoveryServiceClient(conn).Inspect(ctx, &quorumv1.InspectRequest{})
-	if err != nil {
-		return 0
-	}
-	return time.Duration(found.GetUptimeMs()) * time.Millisecond
+	return silence >= joinSilence || silence >= joinSilenceMin && v.peers.uptimeAt(ctx, address) >= joinSilence
 }
 
 // checkStopped returns a refusal if one of the directories responds at any of its addresses.
-func (m *member) checkStopped(ctx context.Context, directories []transport.PeerID) (refusal string) {
+func (v *voters) checkStopped(ctx context.Context, directories []transport.PeerID) (refusal string) {
 	for _, p := range directories {
-		if _, err := m.find(ctx, p); err == nil || p == m.self {
+		if _, err := v.peers.find(ctx, p); err == nil || p == v.self {
 			return fmt.Sprintf("node %d is already running at %s; correct node.id, or run `skiff quorum replace %d@HOST:PORT` to replace that node",
-				p.NodeID, m.publicAddress(p), p.NodeID)
+				p.NodeID, v.peers.publicAddress(p), p.NodeID)
 		}
 	}
 	return ""
 }
 
 // inheritedAddress returns the address of an old directory at which who responds now.
-func (m *member) inheritedAddress(ctx context.Context, who transport.PeerID, old []transport.PeerID) (address, refusal string) {
+func (v *voters) inheritedAddress(ctx context.Context, who transport.PeerID, old []transport.PeerID) (address, refusal string) {
 	for _, p := range old {
-		address = m.publicAddress(p)
-		if found, err := m.node.fetchStatus(ctx, address); err == nil && (peerStatus{status: found}).peer() == who {
+		address = v.peers.publicAddress(p)
+		if found, err := v.peers.fetchStatus(ctx, address); err == nil && (peerStatus{status: found}).peer() == who {
 			return address, ""
 		}
 	}

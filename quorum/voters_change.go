@@ -28,16 +28,16 @@ func (s *service) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRe
 	if err != nil {
 		return nil, err
 	}
-	return m.changeQuorum(ctx, req)
+	return m.voters.changeQuorum(ctx, req)
 }
 
 // changeQuorum implements ChangeQuorum. It returns gRPC errors.
-func (m *member) changeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error) {
-	if !m.loop.Active() { // until the claim is applied, the committed configuration may be outdated
+func (v *voters) changeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error) {
+	if !v.loop.Active() { // until the claim is applied, the committed configuration may be outdated
 		return nil, rpc.Refusal(codes.Unavailable, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER,
-			fmt.Sprintf("node %d is not the active controller", m.self.NodeID), m.leaderAddress())
+			fmt.Sprintf("node %d is not the active controller", v.self.NodeID), v.peers.leaderAddress())
 	}
-	change, err := m.voterChange(ctx, req)
+	change, err := v.voterChange(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -49,20 +49,20 @@ func (m *member) changeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumReq
 	if change.DryRun {
 		do = active.DoAllowStale // the proof of leadership may append an entry
 	}
-	result, offset, err := do(ctx, m.loop, controller.ChangeVoter, change, cause, fsm.RandomUUID(rand.Reader))
+	result, offset, err := do(ctx, v.loop, controller.ChangeVoter, change, cause, fsm.RandomUUID(rand.Reader))
 	if err != nil {
-		return nil, m.refusalOf(err)
+		return nil, v.peers.refusalOf(err)
 	}
 	if result.Changed && !change.DryRun {
-		m.reconciler.wake.set()
+		v.wake.set()
 	}
-	resp := m.describeChange(result.State, change.Target)
+	resp := v.describeChange(result.State, change.Target)
 	resp.Changed, resp.MetadataOffset = result.Changed, offset
 	return resp, nil
 }
 
 // voterChange collects what the controller needs to decide a request.
-func (m *member) voterChange(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (change controller.VoterChange, err error) {
+func (v *voters) voterChange(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (change controller.VoterChange, err error) {
 	change = controller.VoterChange{
 		Target: fsm.QuorumVoter{ID: req.GetNodeId()}, Replace: req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE,
 		AcceptNoMargin: req.GetAcceptNoMargin(), DryRun: req.GetDryRun(), ForwardedBy: req.GetForwardedBy(),
@@ -72,27 +72,27 @@ func (m *member) voterChange(ctx context.Context, req *quorumv1.ChangeQuorumRequ
 			return change, invalidChange("the directory id must be non-zero and 16 bytes long")
 		}
 	}
-	healthy := m.reconciler.recentlyHealthy
+	healthy := v.recentlyHealthy
 	switch {
 	case req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE:
-		healthy = m.reconciler.confirmHealth(ctx)
+		healthy = v.confirmHealth(ctx)
 	case req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD, change.Replace:
-		node, err := m.findNewNode(ctx, req)
+		node, err := v.findNewNode(ctx, req)
 		if err != nil {
-			return change, cmp.Or(m.refuseDuplicate(change), err)
+			return change, cmp.Or(v.refuseDuplicate(change), err)
 		}
 		change.Target.DirectoryID, change.Target.Address = node.peer().Directory, node.address
 	default:
 		return change, invalidChange("unknown change %d", req.GetChange())
 	}
-	change.Observed, _ = m.reconciler.observe(healthy)
+	change.Observed, _ = v.observe(healthy)
 	return change, nil
 }
 
 // refuseDuplicate returns DUPLICATE_VOTER if an AddRaftVoter request has the id of a voter. Kafka checks that before it
 // contacts the new node, so this error takes precedence over those of findNewNode.
-func (m *member) refuseDuplicate(change controller.VoterChange) error {
-	current, ok := m.reconciler.state().Target(change.Target.ID)
+func (v *voters) refuseDuplicate(change controller.VoterChange) error {
+	current, ok := v.state().Target(change.Target.ID)
 	if change.Replace || change.OnlyDirectory.IsZero() || !ok || current.Role != membership.Voter {
 		return nil
 	}
@@ -101,24 +101,24 @@ func (m *member) refuseDuplicate(change controller.VoterChange) error {
 }
 
 // findNewNode returns the status of the node that a request names, if that node is a member or may become one.
-func (m *member) findNewNode(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (peerStatus, error) {
-	id, s := req.GetNodeId(), m.reconciler.state()
+func (v *voters) findNewNode(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (peerStatus, error) {
+	id, s := req.GetNodeId(), v.state()
 	node := peerStatus{address: req.GetAddress()}
 	if node.address == "" {
 		current, ok := s.Target(id)
 		if !ok {
-			return node, m.refusalOf(controller.NoSuchVoter(id))
+			return node, v.peers.refusalOf(controller.NoSuchVoter(id))
 		}
-		node.address = m.publicAddress(transport.PeerID(current.ID))
+		node.address = v.peers.publicAddress(transport.PeerID(current.ID))
 	}
 	_, _, err := net.SplitHostPort(node.address)
 	if err != nil {
 		return node, invalidChange("address %.100q of node %d is not HOST:PORT", node.address, id)
 	}
-	if node.status, err = m.node.fetchStatus(ctx, node.address); err != nil {
+	if node.status, err = v.peers.fetchStatus(ctx, node.address); err != nil {
 		return node, rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT,
 			fmt.Sprintf("node %d cannot reach node %d at %s (%s); start it there with an empty directory, or pass its address as %d@HOST:PORT",
-				m.self.NodeID, id, node.address, client.Reason(err), id), "")
+				v.self.NodeID, id, node.address, client.Reason(err), id), "")
 	}
 	switch found, want := node.peer(), req.GetDirectoryId(); {
 	case found.NodeID != id || found.Directory.IsZero():
@@ -128,7 +128,7 @@ func (m *member) findNewNode(ctx context.Context, req *quorumv1.ChangeQuorumRequ
 	case s.Has(membership.ID(found)):
 		return node, nil
 	}
-	if err := m.checkJoinable(node); err != nil {
+	if err := v.checkJoinable(node); err != nil {
 		return node, invalidChange("%v", err)
 	}
 	return node, nil

@@ -96,7 +96,7 @@ func (j *joiner) request(ctx context.Context, dryRun bool) error {
 	if err != nil {
 		return err
 	}
-	conn, err := j.node.dialQuorum(address)
+	conn, err := j.node.client.dialQuorum(address)
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (j *joiner) findController(ctx context.Context) (string, error) {
 	if len(j.addresses) == 0 {
 		return "", errors.New("no address of the quorum is known; set controller.quorum.bootstrap.servers")
 	}
-	answers, _ := j.node.fetchStatuses(ctx, j.addresses) // some nodes may be down
+	answers, _ := j.node.client.fetchStatuses(ctx, j.addresses) // some nodes may be down
 	var best peerStatus
 	cluster := j.clusterID
 	for _, a := range answers {

@@ -58,11 +58,11 @@ func (c *checkRound) ready(m membership.Member) bool {
 }
 
 // checkMembers checks all other members concurrently, so that an unreachable one does not fail the rest.
-func (m *member) checkMembers(s membership.State, previous *checkRound) *checkRound {
-	ctx, cancel := context.WithTimeout(m.ctx, checkTimeout)
+func (v *voters) checkMembers(s membership.State, previous *checkRound) *checkRound {
+	ctx, cancel := context.WithTimeout(v.ctx, checkTimeout)
 	defer cancel()
-	round := &checkRound{started: time.Now(), nextOffset: m.machine.image.Load().NextOffset(), results: map[membership.ID]checkResult{}}
-	errs := inParallel(s.Members, func(who membership.Member) error { return m.checkMemberReady(ctx, s, who, previous.nextOffset) })
+	round := &checkRound{started: time.Now(), nextOffset: v.machine.image.Load().NextOffset(), results: map[membership.ID]checkResult{}}
+	errs := inParallel(s.Members, func(who membership.Member) error { return v.checkMemberReady(ctx, s, who, previous.nextOffset) })
 	for i, who := range s.Members {
 		result := checkResult{role: who.Role, err: errs[i], since: round.started}
 		if last, ok := previous.results[who.ID]; ok && (last.err == nil || errors.Is(last.err, errCopyingHistory)) && last.role == who.Role {
@@ -74,7 +74,7 @@ func (m *member) checkMembers(s membership.State, previous *checkRound) *checkRo
 }
 
 // checkMemberReady returns why a member is not ready for its next role. For a joining node, it sends the join plan.
-func (m *member) checkMemberReady(ctx context.Context, s membership.State, who membership.Member, nextOffset int64) error {
+func (v *voters) checkMemberReady(ctx context.Context, s membership.State, who membership.Member, nextOffset int64) error {
 	peer := transport.PeerID(who.ID)
 	if who.Leader {
 		return nil
@@ -82,21 +82,21 @@ func (m *member) checkMemberReady(ctx context.Context, s membership.State, who m
 	if who.Role == membership.Voter && !who.Healthy {
 		return errors.New("it does not keep up with the leader")
 	}
-	found, err := m.find(ctx, peer)
+	found, err := v.peers.find(ctx, peer)
 	if err != nil {
-		return fmt.Errorf("node %d cannot reach it: %s", m.self.NodeID, dialReasons(err))
+		return fmt.Errorf("node %d cannot reach it: %s", v.self.NodeID, dialReasons(err))
 	}
 	switch st := found.status; {
 	case who.Role == membership.Joining:
-		return m.seed(ctx, found)
+		return v.seed(ctx, found)
 	case st.GetFrozen() != "":
 		return fmt.Errorf("it cannot apply the metadata: %s", st.GetFrozen())
 	case st.GetDiskLow():
 		return errors.New("its disk is nearly full")
 	case !who.Healthy || st.GetNextMetadataOffset() < nextOffset:
-		return m.catchingUp(peer, st)
+		return v.catchingUp(peer, st)
 	case who.Role == membership.Learner:
-		if err := m.checkConnections(ctx, s, found); err != nil {
+		if err := v.checkConnections(ctx, s, found); err != nil {
 			return err
 		}
 		if st.GetCopyingHistory() && !isVoteUrgent(s) {
@@ -114,43 +114,43 @@ func isVoteUrgent(s membership.State) bool {
 }
 
 // catchingUp describes the progress of a member that is behind.
-func (m *member) catchingUp(peer transport.PeerID, st *quorumv1.StatusResponse) error {
-	if sent, size := m.network.SnapshotProgress(peer.ServerID()); size > 0 {
+func (v *voters) catchingUp(peer transport.PeerID, st *quorumv1.StatusResponse) error {
+	if sent, size := v.raft.network.SnapshotProgress(peer.ServerID()); size > 0 {
 		return fmt.Errorf("catching up: %d%% of a snapshot of %.1f MB sent", 100*sent/size, float64(size)/1e6)
 	}
-	return fmt.Errorf("catching up: applied index %d of %d", st.GetAppliedIndex(), m.raft.CommitIndex())
+	return fmt.Errorf("catching up: applied index %d of %d", st.GetAppliedIndex(), v.raft.CommitIndex())
 }
 
 // checkConnections checks that the learner and every healthy voter can dial each other. Replication uses only the
 // leader's connections, so a firewall between two other nodes would otherwise show at the next election.
-func (m *member) checkConnections(ctx context.Context, s membership.State, learner peerStatus) error {
+func (v *voters) checkConnections(ctx context.Context, s membership.State, learner peerStatus) error {
 	var voters []transport.PeerID
-	for _, v := range s.Members {
-		if v.Role == membership.Voter && v.Healthy {
-			voters = append(voters, transport.PeerID(v.ID))
+	for _, who := range s.Members {
+		if who.Role == membership.Voter && who.Healthy {
+			voters = append(voters, transport.PeerID(who.ID))
 		}
 	}
-	if err := m.requestReach(ctx, learner, voters...); err != nil {
+	if err := v.requestReach(ctx, learner, voters...); err != nil {
 		return err
 	}
 	return errors.Join(inParallel(voters, func(voter transport.PeerID) error {
-		if voter == m.self {
+		if voter == v.self {
 			return nil
 		}
-		found, err := m.find(ctx, voter)
+		found, err := v.peers.find(ctx, voter)
 		if err != nil {
-			return fmt.Errorf("node %d cannot reach node %d: %w", m.self.NodeID, voter.NodeID, err)
+			return fmt.Errorf("node %d cannot reach node %d: %w", v.self.NodeID, voter.NodeID, err)
 		}
 		if found.status.GetFrozen() != "" {
 			return nil // its image lacks the learner's address, and it must not block its own replacement
 		}
-		return m.requestReach(ctx, found, learner.peer())
+		return v.requestReach(ctx, found, learner.peer())
 	})...)
 }
 
 // requestReach asks a node to dial the peers.
-func (m *member) requestReach(ctx context.Context, from peerStatus, peers ...transport.PeerID) error {
-	conn, err := m.node.dialQuorum(from.address)
+func (v *voters) requestReach(ctx context.Context, from peerStatus, peers ...transport.PeerID) error {
+	conn, err := v.peers.dialQuorum(from.address)
 	if err != nil {
 		return err
 	}
@@ -175,17 +175,17 @@ func (s *service) Reach(ctx context.Context, req *quorumv1.ReachRequest) (*quoru
 	if m == nil {
 		return nil, answerUnformatted(nil, nil)
 	}
-	peers := slices.DeleteFunc(m.otherServers(), func(p transport.PeerID) bool { return !slices.Contains(req.GetPeers(), p.String()) })
+	peers := slices.DeleteFunc(m.raft.otherServers(), func(p transport.PeerID) bool { return !slices.Contains(req.GetPeers(), p.String()) })
 	if len(peers) != len(req.GetPeers()) {
 		return nil, status.Errorf(codes.FailedPrecondition, "only %d of the %d peers are in the configuration of node %d",
-			len(peers), len(req.GetPeers()), m.self.NodeID)
+			len(peers), len(req.GetPeers()), m.local.self.NodeID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	resp := &quorumv1.ReachResponse{}
-	for i, err := range inParallel(peers, func(p transport.PeerID) error { return m.layer.Locate(ctx, p) }) {
+	for i, err := range inParallel(peers, func(p transport.PeerID) error { return m.raft.layer.Locate(ctx, p) }) {
 		if err != nil {
-			resp.Failures = append(resp.Failures, fmt.Sprintf("node %d cannot reach node %d: %s", m.self.NodeID, peers[i].NodeID, oneLine(err)))
+			resp.Failures = append(resp.Failures, fmt.Sprintf("node %d cannot reach node %d: %s", m.local.self.NodeID, peers[i].NodeID, oneLine(err)))
 		}
 	}
 	return resp, nil

@@ -16,19 +16,19 @@ import (
 //
 // The plan gives the node an identity and a configuration, but no data: Raft sends that. A node without a
 // configuration would grant its vote to any candidate (ADR 0060).
-func (m *member) seed(ctx context.Context, node peerStatus) error {
-	if node.status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED && m.isOwnPlan(node.status.GetPlan()) {
+func (v *voters) seed(ctx context.Context, node peerStatus) error {
+	if node.status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED && v.isOwnPlan(node.status.GetPlan()) {
 		return nil
 	}
-	if err := m.checkJoinable(node); err != nil {
+	if err := v.checkJoinable(node); err != nil {
 		return err
 	}
-	conn, err := m.node.dialQuorum(node.address)
+	conn, err := v.peers.dialQuorum(node.address)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	service, plan := quorumv1.NewQuorumServiceClient(conn), m.joinPlan(node)
+	service, plan := quorumv1.NewQuorumServiceClient(conn), v.joinPlan(node)
 	if err := joinPlanError(service.Prepare(ctx, &quorumv1.PrepareRequest{Plan: plan})); err != nil {
 		return err
 	}
@@ -47,30 +47,30 @@ func joinPlanError(resp interface{ GetRefusal() string }, err error) error {
 
 // joinPlan returns the plan for a new node. Its voters need not be complete, because the leader's snapshot replaces
 // them.
-func (m *member) joinPlan(node peerStatus) *quorumv1.Plan {
-	voters := slices.DeleteFunc(m.votersProto(), func(v *quorumv1.Voter) bool { return v.GetAddress() == "" })
+func (v *voters) joinPlan(node peerStatus) *quorumv1.Plan {
+	voters := slices.DeleteFunc(v.peers.votersProto(), func(voter *quorumv1.Voter) bool { return voter.GetAddress() == "" })
 	directory := node.status.GetDirectoryId()
 	return &quorumv1.Plan{
-		PlanId: directory, ClusterId: m.plan.ClusterID, Lineage: m.plan.LineageID().Proto(),
-		Voters: voters[:min(len(voters), controller.MaxVoters)], Level: m.machine.image.Load().Level(),
-		Join: &quorumv1.PlanJoin{NodeId: node.status.GetNodeId(), DirectoryId: directory, Address: m.node.book.Public(node.peer())},
+		PlanId: directory, ClusterId: v.plan.ClusterID, Lineage: v.plan.LineageID().Proto(),
+		Voters: voters[:min(len(voters), controller.MaxVoters)], Level: v.machine.image.Load().Level(),
+		Join: &quorumv1.PlanJoin{NodeId: node.status.GetNodeId(), DirectoryId: directory, Address: v.peers.book.Public(node.peer())},
 	}
 }
 
 // isOwnPlan reports whether a plan is for this cluster and lineage.
-func (m *member) isOwnPlan(p *quorumv1.Plan) bool {
-	return p.GetClusterId() == m.plan.ClusterID && proto.Equal(p.GetLineage(), m.plan.LineageID().Proto())
+func (v *voters) isOwnPlan(p *quorumv1.Plan) bool {
+	return p.GetClusterId() == v.plan.ClusterID && proto.Equal(p.GetLineage(), v.plan.LineageID().Proto())
 }
 
 // checkJoinable returns an error unless the node is empty and can read the metadata. Because only an empty directory
 // can join, a removed one never returns, and no list of removed directories is needed.
-func (m *member) checkJoinable(node peerStatus) error {
-	st, img := node.status, m.machine.image.Load()
+func (v *voters) checkJoinable(node peerStatus) error {
+	st, img := node.status, v.machine.image.Load()
 	name := fmt.Sprintf("node %d at %s", st.GetNodeId(), node.address)
 	switch plan := st.GetPlan(); {
-	case plan != nil && plan.GetClusterId() != m.plan.ClusterID:
+	case plan != nil && plan.GetClusterId() != v.plan.ClusterID:
 		return fmt.Errorf("%s belongs to cluster %s; correct the address, or start the node with an empty directory", name, plan.GetClusterId())
-	case plan != nil && !m.isOwnPlan(plan):
+	case plan != nil && !v.isOwnPlan(plan):
 		return fmt.Errorf("%s has metadata from before a restore, or from another restore; start it with an empty directory", name)
 	case st.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED:
 		return fmt.Errorf("%s has a directory that has left the quorum; start it with an empty directory", name)

@@ -18,20 +18,12 @@ var memberRoles = map[membership.Role]quorumv1.MemberRole{
 	membership.Voter:   quorumv1.MemberRole_MEMBER_ROLE_VOTER,
 }
 
-// publicAddress returns a member's address for brokers and tools, or "" if it is unknown.
-func (m *member) publicAddress(peer transport.PeerID) string {
-	if peer == m.self {
-		return m.registrar.advertised()
-	}
-	return m.node.book.Public(peer)
-}
-
 // membershipProto converts s to its wire form. requested supplies the address of a target that is not recorded yet. It
 // may be zero.
-func (m *member) membershipProto(s membership.State, requested fsm.QuorumVoter) *quorumv1.Membership {
-	out, checks := &quorumv1.Membership{Margin: int32(s.Margin())}, m.reconciler.checks.Load()
+func (v *voters) membershipProto(s membership.State, requested fsm.QuorumVoter) *quorumv1.Membership {
+	out, checks := &quorumv1.Membership{Margin: int32(s.Margin())}, v.checks.Load()
 	for _, who := range s.Members {
-		address := m.publicAddress(transport.PeerID(who.ID))
+		address := v.peers.publicAddress(transport.PeerID(who.ID))
 		if who.Directory == requested.DirectoryID {
 			address = requested.Address
 		}
@@ -39,7 +31,7 @@ func (m *member) membershipProto(s membership.State, requested fsm.QuorumVoter) 
 			NodeId: who.NodeID, DirectoryId: who.Directory.Bytes(), Address: address,
 			Role: memberRoles[who.Role], Leaving: who.Leaving, Healthy: who.Healthy, Waiting: checks.waiting(s, who),
 		}
-		described.BehindEntries, described.LastHeardMs = m.lagOf(transport.PeerID(who.ID))
+		described.BehindEntries, described.LastHeardMs = v.lagOf(transport.PeerID(who.ID))
 		out.Members = append(out.Members, described)
 	}
 	slices.SortStableFunc(out.Members, func(a, b *quorumv1.Member) int { return cmp.Compare(a.GetNodeId(), b.GetNodeId()) })
@@ -47,15 +39,15 @@ func (m *member) membershipProto(s membership.State, requested fsm.QuorumVoter) 
 }
 
 // lagOf returns the fields behind_entries and last_heard_ms of a member. Each is nil if it is unknown.
-func (m *member) lagOf(peer transport.PeerID) (behindEntries *uint64, lastHeardMs *int64) {
-	if peer == m.self {
+func (v *voters) lagOf(peer transport.PeerID) (behindEntries *uint64, lastHeardMs *int64) {
+	if peer == v.self {
 		return new(uint64(0)), nil
 	}
-	term, commit := m.raft.CurrentTerm(), m.raft.CommitIndex()
-	if match, _ := m.network.Progress(peer, term); match > 0 {
+	term, commit := v.raft.CurrentTerm(), v.raft.CommitIndex()
+	if match, _ := v.raft.network.Progress(peer, term); match > 0 {
 		behindEntries = new(commit - min(match, commit))
 	}
-	if at := m.network.LastAccepted(peer.ServerID(), term); !at.IsZero() {
+	if at := v.raft.network.LastAccepted(peer.ServerID(), term); !at.IsZero() {
 		lastHeardMs = new(time.Since(at).Milliseconds())
 	}
 	return behindEntries, lastHeardMs
@@ -86,11 +78,11 @@ func (c *checkRound) waiting(s membership.State, who membership.Member) string {
 }
 
 // describeChange returns the response to an accepted change.
-func (m *member) describeChange(s membership.State, target fsm.QuorumVoter) *quorumv1.ChangeQuorumResponse {
+func (v *voters) describeChange(s membership.State, target fsm.QuorumVoter) *quorumv1.ChangeQuorumResponse {
 	steps, final := membership.Forecast(s)
 	resp := &quorumv1.ChangeQuorumResponse{
 		Done: s.DoneFor(target.ID), DirectoryId: target.Record().GetQuorumVoter().GetDirectoryId(),
-		Now: m.membershipProto(s, target), After: m.membershipProto(final, target),
+		Now: v.membershipProto(s, target), After: v.membershipProto(final, target),
 	}
 	for _, step := range steps {
 		resp.Steps = append(resp.Steps, describeStep(step))

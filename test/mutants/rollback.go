@@ -4,13 +4,13 @@ package main
 var rollback = Suite{
 	Name: "rollback", Package: "./brokerd/brokerdtest",
 	Edits: []Edit{
-		unless("quorum/leadership.go", "if leading && %s {", "m.isColdStart()", "wait"),
+		unless("quorum/leadership.go", "if leading && %s {", "m.rollback.isColdStart()", "wait"),
 		unless("quorum/rollback_coldstart.go", "|| %s)", "len(reports) == 0", "fenced"),
 		unless("quorum/rollback_divergence.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
-		either("quorum/rollback_divergence.go", "|| %s {", "m.history.log() == nil", "history"),
+		either("quorum/rollback_divergence.go", "|| %s {", "r.history == nil", "history"),
 		unless("quorum/rpc/follow.go", "if %s &&", "f.unchecked != nil", "stream"),
 		unless("quorum/bootstrap/recover_majority.go", "} else if %s {", "controllers[i] >= 0", "witness"),
-		unless("quorum/successor.go", "if %s ||", "m.outlives(by)", "majority"),
+		unless("quorum/successor.go", "if %s ||", "s.outlives(by)", "majority"),
 	},
 	Mutants: []Mutant{
 		{Name: "a cold start without the brokers' positions", Switches: []string{"wait"}, Test: "TestRolledBackQuorumReusesNoOffset"},
