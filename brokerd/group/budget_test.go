@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -25,7 +25,7 @@ func sizedJoin(group string, bytes int) *kmsg.JoinGroupRequest {
 }
 
 func joinFrom(ctx context.Context, c *Coordinator, host string, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
-	return c.Handle(ctx, req.Group, state.Call{Request: req, Host: host}).(*kmsg.JoinGroupResponse)
+	return c.Handle(ctx, req.Group, machine.Call{Request: req, Host: host}).(*kmsg.JoinGroupResponse)
 }
 
 func TestANewMemberLeavesWithItsConnection(t *testing.T) {
@@ -54,7 +54,7 @@ func TestOneHostCannotExhaustTheMemberBudget(t *testing.T) {
 			id := joinFrom(ctx, c, "a", sizedJoin(group, 0)).MemberID
 			req := &kmsg.SyncGroupRequest{Group: group, MemberID: id, Generation: 1}
 			req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: id, MemberAssignment: make([]byte, 30_000)}}
-			return c.Handle(ctx, group, state.Call{Request: req}).(*kmsg.SyncGroupResponse).ErrorCode
+			return c.Handle(ctx, group, machine.Call{Request: req}).(*kmsg.SyncGroupResponse).ErrorCode
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/loglimit"
 )
@@ -142,7 +143,7 @@ func (c *Coordinator) Close() {
 // Handle serves a request for one group. It blocks until the response is ready or ctx is done; a JoinGroup blocks for
 // the whole rebalance. If this broker does not coordinate the group or may have been replaced, the response is
 // NOT_COORDINATOR.
-func (c *Coordinator) Handle(ctx context.Context, group string, call state.Call) kmsg.Response {
+func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Call) kmsg.Response {
 	s := c.shard(group)
 	if s == nil || c.cfg.Replicas.Isolated(s.id) {
 		return state.Refuse(call.Request, kerr.NotCoordinator)
@@ -182,7 +183,7 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListGroupsRequest) *km
 			all.ErrorCode = kerr.CoordinatorNotAvailable.Code
 			continue
 		}
-		some := s.submit(ctx, state.Call{Request: req}).(*kmsg.ListGroupsResponse)
+		some := s.submit(ctx, machine.Call{Request: req}).(*kmsg.ListGroupsResponse)
 		all.Groups = append(all.Groups, some.Groups...)
 		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code { // a partition that just moved is listed by its new leader
 			all.ErrorCode = some.ErrorCode

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -39,7 +39,7 @@ func commit(t *testing.T, c *Coordinator, group string, offset int64) *kerr.Erro
 	p := kmsg.NewOffsetCommitRequestTopicPartition()
 	p.Offset = offset
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "foo", Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
-	resp := c.Handle(t.Context(), group, state.Call{Request: req}).(*kmsg.OffsetCommitResponse)
+	resp := c.Handle(t.Context(), group, machine.Call{Request: req}).(*kmsg.OffsetCommitResponse)
 	return refusal(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
@@ -48,7 +48,7 @@ func committed(t *testing.T, c *Coordinator, group string) (int64, *kerr.Error) 
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: group, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", Partitions: []int32{0}}}}}
-	g := c.Handle(t.Context(), group, state.Call{Request: req}).(*kmsg.OffsetFetchResponse).Groups[0]
+	g := c.Handle(t.Context(), group, machine.Call{Request: req}).(*kmsg.OffsetFetchResponse).Groups[0]
 	if g.ErrorCode != 0 {
 		return -1, refusal(g.ErrorCode)
 	}
@@ -81,7 +81,7 @@ func TestACommitIsVisibleOnlyBelowTheHighWatermark(t *testing.T) {
 		wantOffset(t, c, "g", 5)
 		beat := kmsg.NewPtrHeartbeatRequest()
 		beat.Group = "g"
-		if resp := c.Handle(t.Context(), "g", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != kerr.UnknownMemberID.Code {
+		if resp := c.Handle(t.Context(), "g", machine.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != kerr.UnknownMemberID.Code {
 			t.Errorf("a heartbeat is answered %+v", resp)
 		}
 		l.change(func() { l.held = false })
@@ -105,7 +105,7 @@ func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 			t.Errorf("while it loads: %v", err)
 		}
 		beat := kmsg.NewPtrHeartbeatRequest()
-		if resp := c.Handle(t.Context(), "g", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
+		if resp := c.Handle(t.Context(), "g", machine.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
 			t.Errorf("a heartbeat during loading got %+v", resp)
 		}
 		time.Sleep(time.Minute)
@@ -215,7 +215,7 @@ func TestTheWriteQueueIsBounded(t *testing.T) {
 				req := kmsg.NewPtrOffsetCommitRequest()
 				req.Version, req.Group, req.Generation = 8, group, -1
 				req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "foo", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}
-				c.Handle(ctx, group, state.Call{Request: req})
+				c.Handle(ctx, group, machine.Call{Request: req})
 			})
 		}
 		synctest.Wait()
@@ -240,7 +240,7 @@ func TestAThousandMembers(t *testing.T) {
 		running.Wait()
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"many"}
-		g := c.Handle(t.Context(), "many", state.Call{Request: describe}).(*kmsg.DescribeGroupsResponse).Groups[0]
+		g := c.Handle(t.Context(), "many", machine.Call{Request: describe}).(*kmsg.DescribeGroupsResponse).Groups[0]
 		if g.State != "Stable" || len(g.Members) != members || l.appends != 1 {
 			t.Errorf("%s with %d members after %d writes", g.State, len(g.Members), l.appends)
 		}
@@ -252,22 +252,22 @@ func beOneOfMany(t *testing.T, c *Coordinator, client string) {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Version, join.Group, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis, join.ProtocolType = 9, "many", 45_000, 60_000, "consumer"
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte(strings.Repeat("m", 1500))}}
-	joined := c.Handle(t.Context(), "many", state.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
+	joined := c.Handle(t.Context(), "many", machine.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
 	join.MemberID = joined.MemberID
-	joined = c.Handle(t.Context(), "many", state.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
+	joined = c.Handle(t.Context(), "many", machine.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Version, sync.Group, sync.MemberID, sync.Generation = 5, "many", join.MemberID, joined.Generation
 	for _, m := range joined.Members {
 		sync.GroupAssignment = append(sync.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.MemberID, MemberAssignment: []byte(m.MemberID)})
 	}
-	synced := c.Handle(t.Context(), "many", state.Call{Request: sync}).(*kmsg.SyncGroupResponse)
+	synced := c.Handle(t.Context(), "many", machine.Call{Request: sync}).(*kmsg.SyncGroupResponse)
 	if joined.ErrorCode != 0 || synced.ErrorCode != 0 || string(synced.MemberAssignment) != join.MemberID {
 		t.Errorf("%s joined with %v and was given %q, %v", join.MemberID, refusal(joined.ErrorCode), synced.MemberAssignment, refusal(synced.ErrorCode))
 	}
 	time.Sleep(10 * time.Second)
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.Group, beat.MemberID, beat.Generation = "many", join.MemberID, joined.Generation
-	if resp := c.Handle(t.Context(), "many", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
+	if resp := c.Handle(t.Context(), "many", machine.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
 		t.Errorf("%s hears %v", join.MemberID, refusal(resp.ErrorCode))
 	}
 }

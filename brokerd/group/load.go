@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 const (
@@ -96,7 +97,7 @@ func (s *shard) loadBatch(b []byte, from int64) (records int, next int64, err er
 			return true
 		}
 		records++
-		if err := s.groups.Load(state.Record{Key: r.Key, Value: r.Value}); err != nil {
+		if err := s.groups.Load(machine.Record{Key: r.Key, Value: r.Value}); err != nil {
 			s.logger.Error("skipped a malformed record in __consumer_offsets", "offset", r.Offset, "error", err)
 		}
 		return true

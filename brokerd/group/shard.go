@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -32,7 +33,7 @@ type shard struct {
 	// The run goroutine owns the following. queue holds the writes that wait for the current append, and queued is
 	// their size. batchBytes is the size limit of the next batch.
 	groups     *state.Groups
-	queue      []*state.Write
+	queue      []*machine.Write
 	queued     int
 	batchBytes int
 	// appended delivers the result of the append in flight. It is nil if no append is in flight.
@@ -41,9 +42,9 @@ type shard struct {
 
 // service holds the channels of a loaded shard. Each reload creates a new one.
 type service struct {
-	calls chan *state.Call
+	calls chan *machine.Call
 	// abandoned receives calls whose client stopped waiting.
-	abandoned chan *state.Call
+	abandoned chan *machine.Call
 	// ended is closed when the shard stops serving.
 	ended chan struct{}
 }
@@ -58,7 +59,7 @@ func (c *Coordinator) newShard(id fsm.PartitionID, leaderEpoch int32) *shard {
 }
 
 // submit passes a call to the shard's goroutine and waits for the response.
-func (s *shard) submit(ctx context.Context, call state.Call) kmsg.Response {
+func (s *shard) submit(ctx context.Context, call machine.Call) kmsg.Response {
 	now := s.service.Load()
 	if now == nil {
 		return whileLoading(call.Request)
@@ -117,7 +118,7 @@ func (s *shard) run() {
 
 // serve handles calls until the shard is stopped or a write has an unknown outcome.
 func (s *shard) serve() {
-	now := &service{calls: make(chan *state.Call), abandoned: make(chan *state.Call), ended: make(chan struct{})}
+	now := &service{calls: make(chan *machine.Call), abandoned: make(chan *machine.Call), ended: make(chan struct{})}
 	s.updateStats()
 	s.service.Store(now)
 	defer close(now.ended)
@@ -168,14 +169,14 @@ func (s *shard) updateStats() {
 }
 
 // applyEffects sends the responses and queues the writes.
-func (s *shard) applyEffects(e state.Effects) {
+func (s *shard) applyEffects(e machine.Effects) {
 	for _, r := range e.Replies {
 		r.To.Answer <- r.Response // never blocks: the channel is buffered and gets one response
 	}
 	for _, w := range e.Writes {
 		size := sizeOf(w)
 		if s.queued+size > queueBytesMax {
-			s.applyEffects(s.groups.CompleteWrite(time.Now(), w, state.Outcome{Refusal: kerr.CoordinatorNotAvailable}))
+			s.applyEffects(s.groups.CompleteWrite(time.Now(), w, machine.Outcome{Refusal: kerr.CoordinatorNotAvailable}))
 			continue
 		}
 		s.queue = append(s.queue, w)

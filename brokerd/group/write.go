@@ -6,10 +6,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
@@ -25,12 +25,12 @@ const (
 
 // batch is a list of writes that are appended together, with the result.
 type batch struct {
-	writes []*state.Write
+	writes []*machine.Write
 	err    error
 }
 
 // sizeOf estimates the encoded size of a write.
-func sizeOf(w *state.Write) int {
+func sizeOf(w *machine.Write) int {
 	size := 0
 	for _, r := range w.Records {
 		size += len(r.Key) + len(r.Value) + recordBytes
@@ -63,7 +63,7 @@ func (s *shard) appendNext() {
 
 // append writes a batch and waits for the in-sync replicas. It has no timeout, because the batch can still commit as
 // long as this broker leads. Client requests time out separately.
-func (s *shard) append(writes []*state.Write) error {
+func (s *shard) append(writes []*machine.Write) error {
 	now := time.Now().UnixMilli()
 	var records []recordbatch.Record
 	for _, w := range writes {
@@ -110,17 +110,17 @@ func (s *shard) completeBatch(b batch) bool {
 
 // outcome maps an append error to the code that Kafka's coordinator uses. known is false if the records may or may not
 // be in the log.
-func outcome(err error) (o state.Outcome, known bool) {
+func outcome(err error) (o machine.Outcome, known bool) {
 	switch {
 	case err == nil:
-		return state.Outcome{InLog: true}, true
+		return machine.Outcome{InLog: true}, true
 	case errors.Is(err, replica.ErrNotEnoughReplicasAfterAppend):
-		return state.Outcome{InLog: true, Refusal: kerr.CoordinatorNotAvailable}, true
+		return machine.Outcome{InLog: true, Refusal: kerr.CoordinatorNotAvailable}, true
 	case errors.Is(err, replica.ErrNotEnoughReplicas), errors.Is(err, replica.ErrNoSpace):
-		return state.Outcome{Refusal: kerr.CoordinatorNotAvailable}, true
+		return machine.Outcome{Refusal: kerr.CoordinatorNotAvailable}, true
 	case errors.Is(err, recordbatch.ErrTooLarge), errors.Is(err, partlog.ErrBatchTooLarge):
-		return state.Outcome{Refusal: kerr.MessageTooLarge}, true
+		return machine.Outcome{Refusal: kerr.MessageTooLarge}, true
 	default:
-		return state.Outcome{}, false
+		return machine.Outcome{}, false
 	}
 }

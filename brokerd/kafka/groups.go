@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -46,7 +47,7 @@ func (s *Server) authorizedGroupRequest(ctx context.Context, c *call, group stri
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
 	// Kafka reports the host with a leading slash, as Java's InetAddress prints it.
-	groupCall := state.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host}
+	groupCall := machine.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host}
 	switch req.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
 		// These can wait for minutes. The coordinator copies what it needs and counts it against its own budget.

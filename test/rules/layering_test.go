@@ -69,6 +69,7 @@ var layers = []string{
 	"brokerd/metadata",
 	"brokerd/stray",
 	"brokerd/replica",
+	"brokerd/shard/machine",
 	"brokerd/group/state",
 	"brokerd/group",
 	"brokerd/kafka",

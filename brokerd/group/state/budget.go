@@ -5,6 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 const (
@@ -42,7 +44,7 @@ func protocolBytes(protocols []kmsg.JoinGroupRequestProtocol) int {
 
 // checkJoinBudget rejects a JoinGroup that needs too much memory. g is nil if the group does not exist. A member that
 // does not grow always passes, so existing groups can rebalance while the budget is exhausted.
-func (s *Groups) checkJoinBudget(g *group, c *Call, req *kmsg.JoinGroupRequest) *kerr.Error {
+func (s *Groups) checkJoinBudget(g *group, c *machine.Call, req *kmsg.JoinGroupRequest) *kerr.Error {
 	growth := protocolBytes(req.Protocols)
 	if growth > protocolBytesMax {
 		return kerr.MessageTooLarge

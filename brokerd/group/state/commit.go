@@ -5,10 +5,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // commit handles OffsetCommit. It responds once the records are committed to the log.
-func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
+func (s *Groups) commit(c *machine.Call, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
 	if refusal := s.checkCommit(g, req); refusal != nil {
 		s.refuse(c, refusal)
@@ -18,7 +20,7 @@ func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
 		g = s.group(req.Group)
 	}
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
-	var records []Record
+	var records []machine.Record
 	var partitions []Partition
 	for _, t := range req.Topics {
 		out := kmsg.NewOffsetCommitResponseTopic()
@@ -55,7 +57,7 @@ func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
 }
 
 // writeOffsets writes offset records. The offsets cannot expire while the write is in flight.
-func (s *Groups) writeOffsets(g *group, records []Record, partitions []Partition, done func(*kerr.Error)) {
+func (s *Groups) writeOffsets(g *group, records []machine.Record, partitions []Partition, done func(*kerr.Error)) {
 	for _, p := range partitions {
 		g.committing[p]++
 	}

@@ -5,10 +5,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // deleteOffsets handles OffsetDelete (KIP-496). Offsets of subscribed topics cannot be deleted.
-func (s *Groups) deleteOffsets(c *Call, req *kmsg.OffsetDeleteRequest) {
+func (s *Groups) deleteOffsets(c *machine.Call, req *kmsg.OffsetDeleteRequest) {
 	g := s.groups[req.Group]
 	switch {
 	case g == nil:
@@ -57,7 +59,7 @@ func (g *group) has(p Partition) bool {
 // writeTombstones deletes the offsets of partitions, and also the group record if whole is set. done runs immediately
 // if there is nothing to delete.
 func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, done func(*kerr.Error)) {
-	var records []Record
+	var records []machine.Record
 	for _, p := range partitions {
 		records = append(records, offsetRecord(g.id, p, nil))
 	}
@@ -72,7 +74,7 @@ func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, d
 }
 
 // delete handles DeleteGroups for one group.
-func (s *Groups) delete(c *Call, req *kmsg.DeleteGroupsRequest) {
+func (s *Groups) delete(c *machine.Call, req *kmsg.DeleteGroupsRequest) {
 	g := s.groups[req.Groups[0]]
 	switch {
 	case g == nil:

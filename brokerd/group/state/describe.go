@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // classicType is the group type in ListGroups responses. KIP-848 added other types.
@@ -17,7 +19,7 @@ const classicType = "classic"
 const noGroupVersion = 6
 
 // describe handles DescribeGroups for one group.
-func (s *Groups) describe(c *Call, req *kmsg.DescribeGroupsRequest) {
+func (s *Groups) describe(c *machine.Call, req *kmsg.DescribeGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	out := kmsg.NewDescribeGroupsResponseGroup()
 	out.Group, out.State, out.Members = req.Groups[0], string(dead), []kmsg.DescribeGroupsResponseGroupMember{}
@@ -48,7 +50,7 @@ func (g *group) describe(out *kmsg.DescribeGroupsResponseGroup) {
 }
 
 // list handles ListGroups for this partition. Filters are case-insensitive, as in Kafka.
-func (s *Groups) list(c *Call, req *kmsg.ListGroupsRequest) {
+func (s *Groups) list(c *machine.Call, req *kmsg.ListGroupsRequest) {
 	wanted := func(filter []string, value string) bool {
 		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, value) })
 	}

@@ -1,8 +1,8 @@
 // Package state implements Kafka's classic consumer group protocol (KIP-62, KIP-345, KIP-394) as a deterministic state
 // machine: membership, rebalances and committed offsets.
 //
-// [Groups] holds the groups of one partition of __consumer_offsets. One goroutine of package group feeds it requests,
-// the current time and write results, and carries out the returned [Effects]. The package has no clock, lock or I/O of
+// [Groups] holds the groups of one partition of __consumer_offsets. One goroutine of package shard feeds it requests,
+// the current time and write results, and carries out the returned effects. The package has no clock, lock or I/O of
 // its own.
 //
 // # Persistent state

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // FuzzLoad loads arbitrary records. Loading must not panic, and a decoded record must survive a round trip.
@@ -17,11 +19,11 @@ func FuzzLoad(f *testing.F) {
 	g.protocolType, g.protocol, g.generation = consumerType, "range", 3
 	g.add(&member{id: "a", instance: "one", session: time.Second, protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte("x")}}})
 	whole := g.record(now, map[string][]byte{"a": []byte("y")})
-	for _, r := range []Record{offset, whole, groupTombstone("g"), offsetRecord("g", Partition{"foo", 1}, nil), {Key: []byte{0, 3}, Value: []byte{1}}} {
+	for _, r := range []machine.Record{offset, whole, groupTombstone("g"), offsetRecord("g", Partition{"foo", 1}, nil), {Key: []byte{0, 3}, Value: []byte{1}}} {
 		f.Add(r.Key, r.Value, r.Value != nil)
 	}
 	f.Fuzz(func(t *testing.T, key, value []byte, given bool) {
-		r := Record{Key: key, Value: value}
+		r := machine.Record{Key: key, Value: value}
 		if !given {
 			r.Value = nil
 		}

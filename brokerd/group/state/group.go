@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // phase is the state of a group. The values are the names used in Kafka's protocol.
@@ -91,7 +93,7 @@ type member struct {
 	// deadline is when the session expires.
 	deadline time.Time
 	// joining and syncing are the member's parked JoinGroup and SyncGroup, which await a response.
-	joining, syncing *Call
+	joining, syncing *machine.Call
 	// unsynced is set if the member has not sent SyncGroup in this generation.
 	unsynced bool
 }

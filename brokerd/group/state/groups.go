@@ -6,40 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
-
-// Call is a request for one group, together with its sender.
-type Call struct {
-	// Request has one of the types listed at [Groups.Handle]. When a JoinGroup or SyncGroup has to wait, its large
-	// fields are cleared, so that it does not keep the request frame in memory.
-	Request kmsg.Request
-	// ClientID and Host identify the sender.
-	ClientID, Host string
-	// Answer receives the response. It must have a buffer of one.
-	Answer chan kmsg.Response
-	// Accepted, if not nil, runs on the caller's goroutine once the coordinator has received the call.
-	Accepted func()
-}
-
-// Reply is the response to a call, which may be an earlier call that was parked.
-type Reply struct {
-	To       *Call
-	Response kmsg.Response
-}
-
-// Effects lists the actions that the caller must carry out.
-type Effects struct {
-	Replies []Reply
-	// Writes must be appended to the log in order. Report the result of each to [Groups.CompleteWrite].
-	Writes []*Write
-}
-
-// Write is a list of records that are appended atomically.
-type Write struct {
-	Records []Record
-	// done receives the result, after any committed records have been applied.
-	done func(refusal *kerr.Error)
-}
 
 // Groups holds the groups of one partition of __consumer_offsets. It is not safe for concurrent use.
 type Groups struct {
@@ -55,7 +24,7 @@ type Groups struct {
 
 	// now and out are the time and the effects of the current event.
 	now time.Time
-	out Effects
+	out machine.Effects
 }
 
 // New returns the state of an empty partition. random generates member ids.
@@ -68,7 +37,7 @@ func (s *Groups) Size() (groups, offsets int) { return len(s.groups), s.offsets 
 
 // Handle processes ListGroups, or one of these requests for a single group: JoinGroup, SyncGroup, Heartbeat,
 // LeaveGroup, OffsetCommit, OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups, OffsetDelete.
-func (s *Groups) Handle(now time.Time, c *Call) Effects {
+func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 	s.now = now
 	switch req := c.Request.(type) {
 	case *kmsg.JoinGroupRequest:
@@ -99,24 +68,15 @@ func (s *Groups) Handle(now time.Time, c *Call) Effects {
 	return s.effects()
 }
 
-// Outcome is the result of a write.
-type Outcome struct {
-	// InLog is set if the records are committed.
-	InLog bool
-	// Refusal is the error for the waiting clients, or nil. It can be set together with InLog, for example if the ISR
-	// shrank below min.insync.replicas after the append.
-	Refusal *kerr.Error
-}
-
 // CompleteWrite applies the result of a write. Committed writes must be completed in log order.
-func (s *Groups) CompleteWrite(now time.Time, w *Write, o Outcome) Effects {
+func (s *Groups) CompleteWrite(now time.Time, w *machine.Write, o machine.Outcome) machine.Effects {
 	s.now = now
 	if o.InLog {
 		for _, r := range w.Records {
 			s.fold(r)
 		}
 	}
-	w.done(o.Refusal)
+	w.Done(o.Refusal)
 	return s.effects()
 }
 
@@ -129,7 +89,7 @@ func (s *Groups) Next() time.Time {
 }
 
 // Tick handles expired sessions, rebalance timeouts and offset retention.
-func (s *Groups) Tick(now time.Time) Effects {
+func (s *Groups) Tick(now time.Time) machine.Effects {
 	s.now = now
 	for {
 		g := s.alarms.due(now)
@@ -150,22 +110,22 @@ func (s *Groups) Tick(now time.Time) Effects {
 	return s.effects()
 }
 
-func (s *Groups) effects() Effects {
+func (s *Groups) effects() machine.Effects {
 	out := s.out
-	s.out = Effects{}
+	s.out = machine.Effects{}
 	return out
 }
 
-func (s *Groups) reply(c *Call, resp kmsg.Response) {
-	s.out.Replies = append(s.out.Replies, Reply{To: c, Response: resp})
+func (s *Groups) reply(c *machine.Call, resp kmsg.Response) {
+	s.out.Replies = append(s.out.Replies, machine.Reply{To: c, Response: resp})
 }
 
-func (s *Groups) refuse(c *Call, refusal *kerr.Error) { s.reply(c, Refuse(c.Request, refusal)) }
+func (s *Groups) refuse(c *machine.Call, refusal *kerr.Error) { s.reply(c, Refuse(c.Request, refusal)) }
 
 // write requests a write of a group's records. done runs when the result is known.
-func (s *Groups) write(g *group, records []Record, done func(refusal *kerr.Error)) {
+func (s *Groups) write(g *group, records []machine.Record, done func(refusal *kerr.Error)) {
 	g.writes++
-	s.out.Writes = append(s.out.Writes, &Write{Records: records, done: func(refusal *kerr.Error) {
+	s.out.Writes = append(s.out.Writes, &machine.Write{Records: records, Done: func(refusal *kerr.Error) {
 		g.writes--
 		done(refusal)
 		s.dropIfUnused(g)

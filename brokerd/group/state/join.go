@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 )
 
 // join handles JoinGroup (Kafka's GroupMetadataManager.classicGroupJoin). It responds when the join phase is over.
-func (s *Groups) join(c *Call, req *kmsg.JoinGroupRequest) {
+func (s *Groups) join(c *machine.Call, req *kmsg.JoinGroupRequest) {
 	g := s.groups[req.Group]
 	refusal := s.checkJoin(g, req)
 	if refusal == nil {
@@ -100,7 +102,7 @@ func (s *Groups) hasCapacity(g *group, id string) bool {
 
 // requireID issues a member id, with which the client must join again. This keeps a client that times out and retries
 // from adding a new member each time (KIP-394).
-func (s *Groups) requireID(g *group, c *Call, req *kmsg.JoinGroupRequest) {
+func (s *Groups) requireID(g *group, c *machine.Call, req *kmsg.JoinGroupRequest) {
 	id := s.memberID(c.ClientID)
 	expiry := s.now.Add(millis(req.SessionTimeoutMillis))
 	g.pending[id] = pendingMember{host: c.Host, expiry: expiry}
@@ -111,7 +113,7 @@ func (s *Groups) requireID(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 }
 
 // admit adds the caller as a new member and starts a rebalance.
-func (s *Groups) admit(g *group, c *Call, req *kmsg.JoinGroupRequest, id string) {
+func (s *Groups) admit(g *group, c *machine.Call, req *kmsg.JoinGroupRequest, id string) {
 	m := &member{id: id, clientID: c.ClientID, host: c.Host, fresh: true}
 	if req.InstanceID != nil {
 		m.instance = *req.InstanceID
@@ -130,7 +132,7 @@ func (s *Groups) admit(g *group, c *Call, req *kmsg.JoinGroupRequest, id string)
 }
 
 // rejoin handles a JoinGroup with an existing member id.
-func (s *Groups) rejoin(g *group, c *Call, req *kmsg.JoinGroupRequest) {
+func (s *Groups) rejoin(g *group, c *machine.Call, req *kmsg.JoinGroupRequest) {
 	m, refusal := g.find(req.MemberID, req.InstanceID)
 	if refusal != nil {
 		s.refuse(c, refusal)
@@ -147,7 +149,7 @@ func (s *Groups) rejoin(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 }
 
 // parkJoin keeps a member's JoinGroup until the rebalance ends.
-func (s *Groups) parkJoin(m *member, c *Call, req *kmsg.JoinGroupRequest) {
+func (s *Groups) parkJoin(m *member, c *machine.Call, req *kmsg.JoinGroupRequest) {
 	s.failParked(m, kerr.RebalanceInProgress)
 	m.joining = c
 	m.clientID, m.host = c.ClientID, c.Host
@@ -157,12 +159,12 @@ func (s *Groups) parkJoin(m *member, c *Call, req *kmsg.JoinGroupRequest) {
 		m.rebalanceTimeout = millis(req.RebalanceTimeoutMillis)
 	}
 	m.protocols = protocolsOf(req)
-	req.Protocols, req.Reason, req.UnknownTags = nil, nil, kmsg.Tags{} // see Call.Request
+	req.Protocols, req.Reason, req.UnknownTags = nil, nil, kmsg.Tags{} // see machine.Call.Request
 }
 
 // failParked fails a member's parked requests, for example because a newer request replaces them.
 func (s *Groups) failParked(m *member, refusal *kerr.Error) {
-	for _, parked := range []**Call{&m.joining, &m.syncing} {
+	for _, parked := range []**machine.Call{&m.joining, &m.syncing} {
 		if *parked != nil {
 			s.refuse(*parked, refusal)
 			*parked = nil

@@ -5,13 +5,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // leaveManyVersion is the first version of LeaveGroup that names several members (KIP-345).
 const leaveManyVersion = 3
 
 // leave handles LeaveGroup. An administrator may name a static member by its instance id alone.
-func (s *Groups) leave(c *Call, req *kmsg.LeaveGroupRequest) {
+func (s *Groups) leave(c *machine.Call, req *kmsg.LeaveGroupRequest) {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	if req.Version < leaveManyVersion {
 		if refusal := s.leaveOne(req.Group, req.MemberID, nil); refusal != nil {
@@ -57,11 +59,11 @@ func (s *Groups) leaveOne(groupID, id string, instance *string) *kerr.Error {
 // Abandon handles a JoinGroup whose connection closed before the response. A new member is removed at once: it cannot
 // send heartbeats, so it would hold memory and partitions until its session expired. An established member stays,
 // because it may reconnect.
-func (s *Groups) Abandon(now time.Time, c *Call) Effects {
+func (s *Groups) Abandon(now time.Time, c *machine.Call) machine.Effects {
 	s.now = now
 	req, ok := c.Request.(*kmsg.JoinGroupRequest)
 	if !ok || s.groups[req.Group] == nil {
-		return Effects{}
+		return machine.Effects{}
 	}
 	g := s.groups[req.Group]
 	for _, m := range g.members {

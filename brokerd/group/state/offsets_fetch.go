@@ -6,11 +6,13 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // fetch handles OffsetFetch for one group, in the format of version 8. A partition without a committed offset gets
 // offset -1 and no error.
-func (s *Groups) fetch(c *Call, req *kmsg.OffsetFetchRequest) {
+func (s *Groups) fetch(c *machine.Call, req *kmsg.OffsetFetchRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	requested := req.Groups[0]
 	out := kmsg.NewOffsetFetchResponseGroup()

@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // rebalance moves the group to PreparingRebalance, unless it is there already (Kafka's prepareRebalance).
@@ -70,7 +72,7 @@ func (s *Groups) completeJoin(g *group) {
 		g.protocol = ""
 		g.enter(empty, s.now)
 		if g.recorded || g.writes > 0 { // otherwise the log has no members to clear
-			s.write(g, []Record{g.record(s.now, nil)}, func(*kerr.Error) {}) // on failure, the next coordinator expires them again
+			s.write(g, []machine.Record{g.record(s.now, nil)}, func(*kerr.Error) {}) // on failure, the next coordinator expires them again
 		}
 		s.dropIfUnused(g)
 		return

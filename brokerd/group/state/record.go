@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-)
 
-// Record is a record of __consumer_offsets, in Kafka's format. A nil value is a tombstone.
-type Record struct{ Key, Value []byte }
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
+)
 
 // Schema versions of keys and values. The key version identifies the record type.
 const (
@@ -58,9 +57,9 @@ type entry struct {
 }
 
 // offsetRecord encodes a committed offset, or a tombstone if o is nil.
-func offsetRecord(group string, p Partition, o *Offset) Record {
+func offsetRecord(group string, p Partition, o *Offset) machine.Record {
 	key := kmsg.OffsetCommitKey{Version: offsetKey, Group: group, Topic: p.Topic, Partition: p.Number}
-	r := Record{Key: key.AppendTo(nil)}
+	r := machine.Record{Key: key.AppendTo(nil)}
 	if o == nil {
 		return r
 	}
@@ -75,12 +74,12 @@ func offsetRecord(group string, p Partition, o *Offset) Record {
 	return r
 }
 
-func groupTombstone(group string) Record {
-	return Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: group}).AppendTo(nil)}
+func groupTombstone(group string) machine.Record {
+	return machine.Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: group}).AppendTo(nil)}
 }
 
 // record encodes the group's metadata. If assignments is nil, it uses the members' current assignments.
-func (g *group) record(now time.Time, assignments map[string][]byte) Record {
+func (g *group) record(now time.Time, assignments map[string][]byte) machine.Record {
 	value := kmsg.GroupMetadataValue{
 		Version: groupValue, ProtocolType: g.protocolType, Generation: g.generation, Protocol: nullable(g.protocol), Leader: nullable(g.leader),
 		CurrentStateTimestamp: now.UnixMilli(),
@@ -96,11 +95,11 @@ func (g *group) record(now time.Time, assignments map[string][]byte) Record {
 		}
 		value.Members = append(value.Members, entry)
 	}
-	return Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: g.id}).AppendTo(nil), Value: value.AppendTo(nil)}
+	return machine.Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: g.id}).AppendTo(nil), Value: value.AppendTo(nil)}
 }
 
 // decode parses a record. It returns a zero entry for unknown record types, such as those of KIP-848.
-func decode(r Record) (entry, error) {
+func decode(r machine.Record) (entry, error) {
 	if len(r.Key) < 2 {
 		return entry{}, fmt.Errorf("%w: key of %d bytes", ErrMalformed, len(r.Key))
 	}
@@ -114,7 +113,7 @@ func decode(r Record) (entry, error) {
 	}
 }
 
-func decodeOffset(r Record) (entry, error) {
+func decodeOffset(r machine.Record) (entry, error) {
 	var key kmsg.OffsetCommitKey
 	if err := key.ReadFrom(r.Key); err != nil {
 		return entry{}, fmt.Errorf("%w: offset key: %w", ErrMalformed, err)
@@ -141,7 +140,7 @@ func decodeOffset(r Record) (entry, error) {
 	return e, nil
 }
 
-func decodeGroup(r Record) (entry, error) {
+func decodeGroup(r machine.Record) (entry, error) {
 	var key kmsg.GroupMetadataKey
 	if err := key.ReadFrom(r.Key); err != nil {
 		return entry{}, fmt.Errorf("%w: group key: %w", ErrMalformed, err)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // hear prints a response and updates the client's state from it.
@@ -105,7 +107,7 @@ func either(code int16, good string) string {
 }
 
 // recordText formats a record for the script output.
-func (w *world) recordText(r Record) string {
+func (w *world) recordText(r machine.Record) string {
 	e, err := decode(r)
 	switch {
 	case err != nil:

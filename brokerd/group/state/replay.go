@@ -5,10 +5,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // Load replays one record. The caller must load the whole log, in order, before the first request.
-func (s *Groups) Load(r Record) error {
+func (s *Groups) Load(r machine.Record) error {
 	e, err := decode(r)
 	if err != nil || e.partition == nil && !e.isGroup {
 		return err
@@ -34,7 +36,7 @@ func (s *Groups) Loaded(now time.Time) {
 }
 
 // fold applies a committed record that this coordinator wrote.
-func (s *Groups) fold(r Record) {
+func (s *Groups) fold(r machine.Record) {
 	e, err := decode(r)
 	if err != nil {
 		panic("cannot decode a record that this coordinator encoded: " + err.Error())

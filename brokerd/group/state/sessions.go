@@ -5,10 +5,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // heartbeat handles Heartbeat. Members learn of a rebalance from its error code. It never waits for the log.
-func (s *Groups) heartbeat(c *Call, req *kmsg.HeartbeatRequest) {
+func (s *Groups) heartbeat(c *machine.Call, req *kmsg.HeartbeatRequest) {
 	g, m, refusal := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	if refusal == nil {
 		s.touch(g, m)

@@ -3,11 +3,13 @@ package state
 import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // joinStatic handles a JoinGroup with an instance id but no member id (KIP-345). A known instance has restarted: it
 // replaces its old member under a new id, without a rebalance if possible.
-func (s *Groups) joinStatic(g *group, c *Call, req *kmsg.JoinGroupRequest) {
+func (s *Groups) joinStatic(g *group, c *machine.Call, req *kmsg.JoinGroupRequest) {
 	id := s.memberID(*req.InstanceID)
 	old, known := g.members[g.static[*req.InstanceID]]
 	if !known {
@@ -46,7 +48,7 @@ func (s *Groups) replace(g *group, old *member, id string) *member {
 // response sets SkipAssignment (KIP-814). Older clients get the previous leader id, so they act as followers.
 func (s *Groups) keepAssignment(g *group, m *member, leader string) {
 	generation := g.generation
-	s.write(g, []Record{g.record(s.now, nil)}, func(refusal *kerr.Error) {
+	s.write(g, []machine.Record{g.record(s.now, nil)}, func(refusal *kerr.Error) {
 		c := m.joining
 		if c == nil || g.phase != stable || g.generation != generation {
 			return // a rebalance has started and will respond

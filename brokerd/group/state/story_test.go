@@ -15,6 +15,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // TestStories runs the scripts in testdata. In a script, "a.2" stands for the second member id issued to client a.
@@ -46,14 +48,14 @@ type world struct {
 	now, start time.Time
 	limits     Limits
 	groups     *Groups
-	log        []Record
+	log        []machine.Record
 	// held lists the writes in flight. They stall while holding is set, and fail if refusal is set.
-	held    []*Write
+	held    []*machine.Write
 	holding bool
 	refusal *kerr.Error
 	// last maps a client to its newest member id, calls a call to its client, and names a member id to its script name.
 	last  map[string]string
-	calls map[*Call]string
+	calls map[*machine.Call]string
 	names map[string]string
 	given map[string]int
 	// generations holds the last generation that each client received.
@@ -66,7 +68,7 @@ type world struct {
 func newWorld(t tester) *world {
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	w := &world{
-		t: t, now: start, start: start, limits: Limits{}.WithDefaults(), last: map[string]string{}, calls: map[*Call]string{},
+		t: t, now: start, start: start, limits: Limits{}.WithDefaults(), last: map[string]string{}, calls: map[*machine.Call]string{},
 		names: map[string]string{}, given: map[string]int{}, generations: map[string]int32{},
 	}
 	w.restart()
@@ -260,13 +262,13 @@ func (w *world) cmdLog(*datadriven.TestData, []string) { w.say("%d records", len
 
 // ask sends a request from a client.
 func (w *world) ask(client string, req kmsg.Request) {
-	c := &Call{Request: req, ClientID: client, Host: "/10.0.0.1"}
+	c := &machine.Call{Request: req, ClientID: client, Host: "/10.0.0.1"}
 	w.calls[c] = client
 	w.act(w.groups.Handle(w.now, c))
 }
 
 // act delivers the responses and queues the writes.
-func (w *world) act(e Effects) {
+func (w *world) act(e machine.Effects) {
 	for _, r := range e.Replies {
 		client, waiting := w.calls[r.To]
 		if !waiting {
@@ -293,7 +295,7 @@ func (w *world) completeWrites() {
 				w.say("log: %s", w.recordText(r))
 			}
 		}
-		w.act(w.groups.CompleteWrite(w.now, next, Outcome{InLog: w.refusal == nil, Refusal: w.refusal}))
+		w.act(w.groups.CompleteWrite(w.now, next, machine.Outcome{InLog: w.refusal == nil, Refusal: w.refusal}))
 	}
 }
 

@@ -6,11 +6,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // sync handles SyncGroup. The leader's request carries the assignments of all members. Each member gets its own once
 // they are committed to the log.
-func (s *Groups) sync(c *Call, req *kmsg.SyncGroupRequest) {
+func (s *Groups) sync(c *machine.Call, req *kmsg.SyncGroupRequest) {
 	g, m, refusal := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case refusal != nil:
@@ -34,7 +36,7 @@ func (s *Groups) sync(c *Call, req *kmsg.SyncGroupRequest) {
 	if m.id == g.leader {
 		s.assign(g, req.GroupAssignment)
 	}
-	req.GroupAssignment, req.UnknownTags = nil, kmsg.Tags{} // see Call.Request
+	req.GroupAssignment, req.UnknownTags = nil, kmsg.Tags{} // see machine.Call.Request
 }
 
 // markSynced records that a member has sent SyncGroup, and clears the deadline when all have.
@@ -63,7 +65,7 @@ func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 		return
 	}
 	generation := g.generation
-	s.write(g, []Record{g.record(s.now, assignments)}, func(refusal *kerr.Error) {
+	s.write(g, []machine.Record{g.record(s.now, assignments)}, func(refusal *kerr.Error) {
 		if g.phase != completingRebalance || g.generation != generation {
 			return // a rebalance has started and failed the waiting requests
 		}
