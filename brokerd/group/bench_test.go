@@ -2,7 +2,9 @@ package group
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -33,10 +35,13 @@ func BenchmarkLoad(b *testing.B) {
 		records = records[:0]
 	}
 	c := New(Config{NodeID: 1, Replicas: l, Logger: hclog.NewNullLogger()})
-	s := c.newShard(fsm.PartitionID{}, 1)
+	defer c.Close()
 	b.ReportAllocs()
 	b.ResetTimer()
-	if !s.load() {
-		b.Fatal("not loaded")
+	c.shards.Lead(fsm.UUID{}, 1, map[int32]int32{0: 1})
+	for s := c.shards.Find(""); s.Loading(); runtime.Gosched() {
+		if b.Elapsed() > time.Minute {
+			b.Fatal("not loaded")
+		}
 	}
 }

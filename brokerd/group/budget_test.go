@@ -72,7 +72,7 @@ func TestOneHostCannotExhaustTheMemberBudget(t *testing.T) {
 						t.Errorf("host %s cannot join with %d bytes: error code %d", host, bytes, code)
 					}
 				}
-				c.lead(fsm.UUID{1}, 1, nil)
+				c.shards.Lead(fsm.UUID{1}, 1, nil)
 				synctest.Wait()
 				if used := c.Stats().MemberBytes; used != 0 {
 					t.Errorf("%d bytes in use after the partition moved away", used)

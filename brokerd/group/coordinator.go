@@ -3,7 +3,7 @@ package group
 import (
 	"cmp"
 	"context"
-	"sync"
+	"math/rand/v2"
 	"time"
 	"unicode/utf16"
 
@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
-	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/loglimit"
@@ -26,7 +26,7 @@ type Config struct {
 	// NodeID is this broker's id.
 	NodeID int32
 	// Replicas are the partitions that this broker holds.
-	Replicas Replicas
+	Replicas shard.Replicas
 	Limits   state.Limits
 	// MemberBytesMax bounds the memory of the members of all groups. Default 256 MiB.
 	MemberBytesMax int64
@@ -35,29 +35,11 @@ type Config struct {
 	Logger        hclog.Logger
 }
 
-// Replicas is the part of replica.Manager that the coordinator uses.
-type Replicas interface {
-	Append(id fsm.PartitionID, records []byte, opts replica.AppendOptions) (replica.Appended, error)
-	AwaitReplicated(ctx context.Context, appended []replica.Appended) []error
-	Fetch(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
-	ListOffset(id fsm.PartitionID, query replica.ListOffsetQuery) (replica.ListOffsetResult, error)
-	Isolated(id fsm.PartitionID) bool
-}
-
 // Coordinator coordinates the groups whose partitions this broker leads.
 type Coordinator struct {
-	cfg    Config
-	budget *memberBudget
-	// topic is the offsets topic as of the last Apply. Only the goroutine that calls Apply uses it.
-	topic *fsm.Topic
-	// running counts the shards' goroutines.
-	running sync.WaitGroup
-
-	mu sync.RWMutex
-	// mu guards the following. partitions is the partition count of the offsets topic, or 0 if it does not exist.
-	partitions int32
-	shards     map[int32]*shard
-	closed     bool
+	shards        *shard.Set
+	budget        *memberBudget
+	commitTimeout time.Duration
 }
 
 // New returns a Coordinator. It serves no groups until Apply is called.
@@ -70,7 +52,14 @@ func New(cfg Config) *Coordinator {
 		limit: cmp.Or(cfg.MemberBytesMax, defaultMemberBytes), byHost: map[string]int64{},
 		log: loglimit.New(cfg.Logger, loglimit.DefaultInterval),
 	}
-	return &Coordinator{cfg: cfg, budget: budget, shards: map[int32]*shard{}}
+	shards := shard.NewSet(shard.Config{
+		Topic: OffsetsTopic, PartitionOf: PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
+		Refuse: state.Refuse, WhileLoading: whileLoading,
+		NewMachine: func() machine.Machine {
+			return state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
+		},
+	})
+	return &Coordinator{shards: shards, budget: budget, commitTimeout: cfg.CommitTimeout}
 }
 
 // PartitionOf returns the partition of the offsets topic that stores a group.
@@ -85,105 +74,53 @@ func PartitionOf(group string, partitions int32) int32 {
 	return hash & 0x7fffffff % partitions
 }
 
-// Apply starts and stops shards to match the partition leaders in img. It does not block. Call it from a single
-// goroutine, after the replica manager has applied the same image.
-func (c *Coordinator) Apply(img *fsm.Image) {
-	topic, _ := img.TopicByName(OffsetsTopic)
-	if topic == c.topic {
-		return // images share unchanged topics
-	}
-	c.topic = topic
-	if topic == nil {
-		c.lead(fsm.UUID{}, 0, nil)
-		return
-	}
-	epochs := map[int32]int32{}
-	for i, p := range topic.Partitions() {
-		if p.Leader == c.cfg.NodeID {
-			epochs[i] = p.LeaderEpoch
-		}
-	}
-	c.lead(topic.ID(), topic.NumPartitions(), epochs)
-}
+// Apply makes this broker coordinate the partitions that it leads in img. See [shard.Set.Apply].
+func (c *Coordinator) Apply(img *fsm.Image) { c.shards.Apply(img) }
 
-// lead runs one shard for each entry of epochs, which maps a partition to its leader epoch. A running shard is kept if
-// its leader epoch has not changed.
-func (c *Coordinator) lead(topic fsm.UUID, partitions int32, epochs map[int32]int32) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		return
-	}
-	c.partitions = partitions
-	for i, s := range c.shards {
-		if epoch, leads := epochs[i]; !leads || epoch != s.leaderEpoch || topic != s.id.Topic {
-			s.resign()
-			delete(c.shards, i)
-		}
-	}
-	for i, epoch := range epochs {
-		if c.shards[i] == nil {
-			c.shards[i] = c.newShard(fsm.PartitionID{Topic: topic, Partition: i}, epoch)
-			c.running.Go(c.shards[i].run)
-		}
-	}
-}
-
-// Close stops all shards and waits for them. Waiting requests get NOT_COORDINATOR.
-func (c *Coordinator) Close() {
-	c.mu.Lock()
-	c.closed = true
-	for _, s := range c.shards {
-		s.resign()
-	}
-	c.mu.Unlock()
-	c.running.Wait()
-}
+// Close stops the coordinator. Waiting requests get NOT_COORDINATOR.
+func (c *Coordinator) Close() { c.shards.Close() }
 
 // Handle serves a request for one group. It blocks until the response is ready or ctx is done; a JoinGroup blocks for
 // the whole rebalance. If this broker does not coordinate the group or may have been replaced, the response is
 // NOT_COORDINATOR.
 func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Call) kmsg.Response {
-	s := c.shard(group)
-	if s == nil || c.cfg.Replicas.Isolated(s.id) {
+	s := c.shards.Find(group)
+	if s == nil || s.Isolated() {
 		return state.Refuse(call.Request, kerr.NotCoordinator)
 	}
 	switch call.Request.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
 	default:
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.cfg.CommitTimeout)
+		ctx, cancel = context.WithTimeout(ctx, c.commitTimeout)
 		defer cancel()
 	}
-	return s.submit(ctx, call)
+	return s.Submit(ctx, call)
 }
 
-// shard returns the shard of a group, or nil if this broker does not coordinate the group.
-func (c *Coordinator) shard(group string) *shard {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if c.partitions == 0 {
-		return nil
+// whileLoading returns the response for a request that arrives while the partition is loading. Heartbeat succeeds and
+// SyncGroup triggers a rejoin, as in Kafka, because older clients do not expect COORDINATOR_LOAD_IN_PROGRESS there.
+func whileLoading(req kmsg.Request) kmsg.Response {
+	switch req.(type) {
+	case *kmsg.HeartbeatRequest:
+		return req.ResponseKind()
+	case *kmsg.SyncGroupRequest:
+		return state.Refuse(req, kerr.RebalanceInProgress)
+	default:
+		return state.Refuse(req, kerr.CoordinatorLoadInProgress)
 	}
-	return c.shards[PartitionOf(group, c.partitions)]
 }
 
 // List lists the groups that this broker coordinates.
 func (c *Coordinator) List(ctx context.Context, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
-	c.mu.RLock()
-	shards := make([]*shard, 0, len(c.shards))
-	for _, s := range c.shards {
-		shards = append(shards, s)
-	}
-	c.mu.RUnlock()
 	all := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	all.Groups = []kmsg.ListGroupsResponseGroup{}
-	for _, s := range shards {
-		if c.cfg.Replicas.Isolated(s.id) {
+	for _, s := range c.shards.All() {
+		if s.Isolated() {
 			all.ErrorCode = kerr.CoordinatorNotAvailable.Code
 			continue
 		}
-		some := s.submit(ctx, machine.Call{Request: req}).(*kmsg.ListGroupsResponse)
+		some := s.Submit(ctx, machine.Call{Request: req}).(*kmsg.ListGroupsResponse)
 		all.Groups = append(all.Groups, some.Groups...)
 		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code { // a partition that just moved is listed by its new leader
 			all.ErrorCode = some.ErrorCode
@@ -205,12 +142,11 @@ type Stats struct {
 // Stats returns the current counts. It is safe for concurrent use.
 func (c *Coordinator) Stats() Stats {
 	all := Stats{MemberBytes: c.budget.inUse()}
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for _, s := range c.shards {
-		all.Groups += s.numGroups.Load()
-		all.Offsets += s.numOffsets.Load()
-		if s.service.Load() == nil {
+	for _, s := range c.shards.All() {
+		groups, offsets := s.Size()
+		all.Groups += groups
+		all.Offsets += offsets
+		if s.Loading() {
 			all.Loading++
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -25,7 +26,7 @@ func within(t *testing.T, test func(t *testing.T, c *Coordinator, l *fakeLog)) {
 		l := newFakeLog()
 		c := New(Config{NodeID: 1, Replicas: l, Logger: hclog.NewNullLogger()})
 		defer c.Close()
-		c.lead(fsm.UUID{1}, 1, map[int32]int32{0: 1})
+		c.shards.Lead(fsm.UUID{1}, 1, map[int32]int32{0: 1})
 		synctest.Wait()
 		test(t, c, l)
 	})
@@ -99,7 +100,7 @@ func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 			}
 		}
 		l.change(func() { l.held, l.epoch, l.epochStart, l.high = true, 2, l.end, 1 })
-		c.lead(fsm.UUID{1}, 1, map[int32]int32{0: 2})
+		c.shards.Lead(fsm.UUID{1}, 1, map[int32]int32{0: 2})
 		synctest.Wait()
 		if _, err := committed(t, c, "g"); err != kerr.CoordinatorLoadInProgress {
 			t.Errorf("while it loads: %v", err)
@@ -124,7 +125,7 @@ func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 // Either a failed append or the metadata can be the first sign that leadership has moved.
 func TestWaitingRequestsGetNotCoordinator(t *testing.T) {
 	for name, lose := range map[string]func(*Coordinator, *fakeLog){
-		"metadata": func(c *Coordinator, _ *fakeLog) { c.lead(fsm.UUID{1}, 1, nil) },
+		"metadata": func(c *Coordinator, _ *fakeLog) { c.shards.Lead(fsm.UUID{1}, 1, nil) },
 		"log":      func(_ *Coordinator, l *fakeLog) { l.change(func() { l.epoch = 2 }) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -210,7 +211,7 @@ func TestTheWriteQueueIsBounded(t *testing.T) {
 		group := strings.Repeat("g", 30_000)
 		ctx, cancel := context.WithCancel(t.Context())
 		var waiting sync.WaitGroup
-		for range queueBytesMax/len(group) + 1 {
+		for range shard.QueueBytesMax/len(group) + 1 {
 			waiting.Go(func() {
 				req := kmsg.NewPtrOffsetCommitRequest()
 				req.Version, req.Group, req.Generation = 8, group, -1

@@ -1,20 +1,4 @@
 // Package group is the consumer group coordinator. Each group hashes to a partition of __consumer_offsets, and the
-// leader of that partition coordinates it. Package state implements the protocol; this package supplies the goroutines,
-// timers and log access.
-//
-// # Goroutines
-//
-//	shard.run     one per partition led by this broker: loads the partition, then owns its groups
-//	shard.append  at most one per shard: appends the queued writes and waits for the in-sync replicas
-//
-// A shard lasts for one leader epoch; [Coordinator.Apply] starts and stops it. When it stops, waiting requests get
-// NOT_COORDINATOR and their clients look up the new coordinator. Only requests that write wait for the log, so a slow
-// disk does not delay heartbeats.
-//
-// # Durability
-//
-// A commit is acknowledged, and becomes visible, only after the high watermark has passed its record (I23). A new shard
-// waits until the high watermark reaches the start of its own leader epoch, and loads the log up to the high watermark.
-// That range has everything that earlier coordinators acknowledged, and nothing that could still be truncated.
-// Committed offsets are therefore safe as long as one ISR member survives (I17).
+// leader of that partition coordinates it. Package state implements the protocol, and package shard supplies the
+// goroutines, timers and log access. This package connects the two, and limits the memory of the members.
 package group

@@ -70,6 +70,7 @@ var layers = []string{
 	"brokerd/stray",
 	"brokerd/replica",
 	"brokerd/shard/machine",
+	"brokerd/shard",
 	"brokerd/group/state",
 	"brokerd/group",
 	"brokerd/kafka",

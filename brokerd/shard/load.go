@@ -1,12 +1,10 @@
-package group
+package shard
 
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
@@ -25,20 +23,20 @@ const (
 )
 
 // load reads the partition and retries until it succeeds. It returns false if the shard is stopped first.
-func (s *shard) load() bool {
+func (s *Shard) load() bool {
 	begun := time.Now()
 	for {
-		s.groups = state.New(s.limits, s.budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
+		s.machine = s.cfg.NewMachine()
 		records, err := s.read()
 		if s.life.Err() != nil {
 			return false
 		}
 		if err == nil {
-			s.groups.Loaded(time.Now())
-			s.logger.Info("loaded groups and committed offsets", "records", records, "duration", time.Since(begun))
+			s.machine.Loaded(time.Now())
+			s.logger.Info("loaded coordinator state", "records", records, "duration", time.Since(begun))
 			return true
 		}
-		s.logger.Warn("cannot load committed offsets", "error", err)
+		s.logger.Warn("cannot load coordinator state", "error", err)
 		if !s.pause(loadPause) {
 			return false
 		}
@@ -46,21 +44,21 @@ func (s *shard) load() bool {
 }
 
 // read replays the log from its start offset to the high watermark.
-func (s *shard) read() (records int, err error) {
-	start, err := s.replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampEarliest})
+func (s *Shard) read() (records int, err error) {
+	start, err := s.cfg.Replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampEarliest})
 	if err != nil {
 		return 0, fmt.Errorf("get the log start offset: %w", err)
 	}
 	offset := start.Offset
 	for s.life.Err() == nil {
-		end, err := s.replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampLatest})
+		end, err := s.cfg.Replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampLatest})
 		if err != nil && !errors.Is(err, replica.ErrOffsetNotAvailable) {
 			return records, fmt.Errorf("get the high watermark: %w", err)
 		}
 		if err == nil && offset >= end.Offset {
 			return records, nil
 		}
-		res := s.replicas.Fetch(s.life, replica.FetchRequest{
+		res := s.cfg.Replicas.Fetch(s.life, replica.FetchRequest{
 			ReplicaID: replica.ConsumerReplicaID, ReplicaEpoch: -1, MaxWait: loadWait, MinBytes: 1, MaxBytes: loadBytes,
 			Partitions: []replica.FetchPartition{{ID: s.id, Offset: offset, CurrentLeaderEpoch: s.leaderEpoch, LastFetchedEpoch: -1, MaxBytes: loadBytes}},
 		})[0]
@@ -82,8 +80,8 @@ func (s *shard) read() (records int, err error) {
 }
 
 // loadBatch replays the records of a batch, starting at offset from, and returns the next offset. It skips malformed
-// records, because one bad record must not make all groups of the partition unavailable.
-func (s *shard) loadBatch(b []byte, from int64) (records int, next int64, err error) {
+// records, because one bad record must not make the whole partition unavailable.
+func (s *Shard) loadBatch(b []byte, from int64) (records int, next int64, err error) {
 	h, err := recordbatch.Parse(b)
 	if err != nil {
 		return 0, from, fmt.Errorf("batch at offset %d: %w", from, err)
@@ -97,8 +95,8 @@ func (s *shard) loadBatch(b []byte, from int64) (records int, next int64, err er
 			return true
 		}
 		records++
-		if err := s.groups.Load(machine.Record{Key: r.Key, Value: r.Value}); err != nil {
-			s.logger.Error("skipped a malformed record in __consumer_offsets", "offset", r.Offset, "error", err)
+		if err := s.machine.Load(machine.Record{Key: r.Key, Value: r.Value}); err != nil {
+			s.logger.Error("skipped a malformed coordinator record", "offset", r.Offset, "error", err)
 		}
 		return true
 	})

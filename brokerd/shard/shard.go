@@ -1,4 +1,4 @@
-package group
+package shard
 
 import (
 	"context"
@@ -9,30 +9,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// shard coordinates the groups of one partition in one leader epoch.
-type shard struct {
+// Shard runs the machine of one partition in one leader epoch. Its exported methods are safe for concurrent use.
+type Shard struct {
+	cfg         *Config
 	id          fsm.PartitionID
 	leaderEpoch int32
-	replicas    Replicas
-	limits      state.Limits
-	budget      *memberBudget
 	logger      hclog.Logger
 
 	life   context.Context //nolint:containedctx // the lifetime of the shard, not of a call
 	resign context.CancelFunc
 	// service accepts calls. It is nil while the partition is being loaded.
 	service atomic.Pointer[service]
-	// numGroups and numOffsets are read by Stats.
-	numGroups, numOffsets atomic.Int64
+	// keys and items are read by Size.
+	keys, items atomic.Int64
 
 	// The run goroutine owns the following. queue holds the writes that wait for the current append, and queued is
 	// their size. batchBytes is the size limit of the next batch.
-	groups     *state.Groups
+	machine    machine.Machine
 	queue      []*machine.Write
 	queued     int
 	batchBytes int
@@ -49,28 +46,28 @@ type service struct {
 	ended chan struct{}
 }
 
-func (c *Coordinator) newShard(id fsm.PartitionID, leaderEpoch int32) *shard {
-	s := &shard{
-		id: id, leaderEpoch: leaderEpoch, replicas: c.cfg.Replicas, limits: c.cfg.Limits, budget: c.budget, batchBytes: batchBytesMax,
-		logger: c.cfg.Logger.With("partition", id.Partition, "leader_epoch", leaderEpoch),
+func newShard(cfg *Config, id fsm.PartitionID, leaderEpoch int32) *Shard {
+	s := &Shard{
+		cfg: cfg, id: id, leaderEpoch: leaderEpoch, batchBytes: batchBytesMax,
+		logger: cfg.Logger.With("topic", cfg.Topic, "partition", id.Partition, "leader_epoch", leaderEpoch),
 	}
 	s.life, s.resign = context.WithCancel(context.Background())
 	return s
 }
 
-// submit passes a call to the shard's goroutine and waits for the response.
-func (s *shard) submit(ctx context.Context, call machine.Call) kmsg.Response {
+// Submit passes a call to the shard's goroutine and waits for the response.
+func (s *Shard) Submit(ctx context.Context, call machine.Call) kmsg.Response {
 	now := s.service.Load()
 	if now == nil {
-		return whileLoading(call.Request)
+		return s.cfg.WhileLoading(call.Request)
 	}
 	call.Answer = make(chan kmsg.Response, 1)
 	select {
 	case now.calls <- &call:
 	case <-now.ended:
-		return state.Refuse(call.Request, kerr.NotCoordinator)
+		return s.cfg.Refuse(call.Request, kerr.NotCoordinator)
 	case <-ctx.Done():
-		return state.Refuse(call.Request, kerr.CoordinatorNotAvailable)
+		return s.cfg.Refuse(call.Request, kerr.CoordinatorNotAvailable)
 	}
 	if call.Accepted != nil {
 		call.Accepted()
@@ -79,36 +76,32 @@ func (s *shard) submit(ctx context.Context, call machine.Call) kmsg.Response {
 	case resp := <-call.Answer:
 		return resp
 	case <-now.ended:
-		return state.Refuse(call.Request, kerr.NotCoordinator)
+		return s.cfg.Refuse(call.Request, kerr.NotCoordinator)
 	case <-ctx.Done():
 	}
 	select {
 	case now.abandoned <- &call:
 	case <-now.ended:
 	}
-	return state.Refuse(call.Request, kerr.CoordinatorNotAvailable)
+	return s.cfg.Refuse(call.Request, kerr.CoordinatorNotAvailable)
 }
 
-// whileLoading returns the response for a request that arrives while the partition is loading. Heartbeat succeeds and
-// SyncGroup triggers a rejoin, as in Kafka, because older clients do not expect COORDINATOR_LOAD_IN_PROGRESS there.
-func whileLoading(req kmsg.Request) kmsg.Response {
-	switch req.(type) {
-	case *kmsg.HeartbeatRequest:
-		return req.ResponseKind()
-	case *kmsg.SyncGroupRequest:
-		return state.Refuse(req, kerr.RebalanceInProgress)
-	default:
-		return state.Refuse(req, kerr.CoordinatorLoadInProgress)
-	}
-}
+// Isolated reports whether another broker may have replaced this one as the partition's leader.
+func (s *Shard) Isolated() bool { return s.cfg.Replicas.Isolated(s.id) }
+
+// Loading reports whether the partition is being loaded.
+func (s *Shard) Loading() bool { return s.service.Load() == nil }
+
+// Size returns the result of [machine.Machine.Size] after the latest event.
+func (s *Shard) Size() (keys, items int64) { return s.keys.Load(), s.items.Load() }
 
 // run loads and serves the partition until the shard is stopped. It reloads after a write with an unknown outcome,
 // which usually means that leadership has moved.
-func (s *shard) run() {
+func (s *Shard) run() {
 	defer s.resign()
 	for s.load() {
 		s.serve()
-		s.groups.Release()
+		s.machine.Release()
 		s.queue, s.queued = nil, 0
 		if !s.pause(reloadPause) {
 			return
@@ -117,13 +110,13 @@ func (s *shard) run() {
 }
 
 // serve handles calls until the shard is stopped or a write has an unknown outcome.
-func (s *shard) serve() {
+func (s *Shard) serve() {
 	now := &service{calls: make(chan *machine.Call), abandoned: make(chan *machine.Call), ended: make(chan struct{})}
 	s.updateStats()
 	s.service.Store(now)
 	defer close(now.ended)
 	defer s.service.Store(nil)
-	timer := time.NewTimer(time.Until(s.groups.Next()))
+	timer := time.NewTimer(time.Until(s.machine.Next()))
 	defer timer.Stop()
 	for {
 		select {
@@ -133,25 +126,25 @@ func (s *shard) serve() {
 			}
 			return
 		case call := <-now.calls:
-			s.applyEffects(s.groups.Handle(time.Now(), call))
+			s.applyEffects(s.machine.Handle(time.Now(), call))
 		case call := <-now.abandoned:
-			s.applyEffects(s.groups.Abandon(time.Now(), call))
+			s.applyEffects(s.machine.Abandon(time.Now(), call))
 		case b := <-s.appended:
 			s.appended = nil
 			if !s.completeBatch(b) {
 				return
 			}
 		case <-timer.C:
-			s.applyEffects(s.groups.Tick(time.Now()))
+			s.applyEffects(s.machine.Tick(time.Now()))
 		}
 		s.appendNext()
 		s.updateStats()
-		timer.Reset(time.Until(s.groups.Next()))
+		timer.Reset(time.Until(s.machine.Next()))
 	}
 }
 
 // pause sleeps for d. It returns false if the shard is stopped first.
-func (s *shard) pause(d time.Duration) bool {
+func (s *Shard) pause(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -162,21 +155,21 @@ func (s *shard) pause(d time.Duration) bool {
 	}
 }
 
-func (s *shard) updateStats() {
-	groups, offsets := s.groups.Size()
-	s.numGroups.Store(int64(groups))
-	s.numOffsets.Store(int64(offsets))
+func (s *Shard) updateStats() {
+	keys, items := s.machine.Size()
+	s.keys.Store(int64(keys))
+	s.items.Store(int64(items))
 }
 
 // applyEffects sends the responses and queues the writes.
-func (s *shard) applyEffects(e machine.Effects) {
+func (s *Shard) applyEffects(e machine.Effects) {
 	for _, r := range e.Replies {
 		r.To.Answer <- r.Response // never blocks: the channel is buffered and gets one response
 	}
 	for _, w := range e.Writes {
 		size := sizeOf(w)
-		if s.queued+size > queueBytesMax {
-			s.applyEffects(s.groups.CompleteWrite(time.Now(), w, machine.Outcome{Refusal: kerr.CoordinatorNotAvailable}))
+		if s.queued+size > QueueBytesMax {
+			s.applyEffects(s.machine.CompleteWrite(time.Now(), w, machine.Outcome{Refusal: kerr.CoordinatorNotAvailable}))
 			continue
 		}
 		s.queue = append(s.queue, w)

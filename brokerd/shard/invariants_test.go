@@ -1,4 +1,4 @@
-package group
+package shard
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ func (highWatermark10) ListOffset(fsm.PartitionID, replica.ListOffsetQuery) (rep
 }
 
 func TestAssertionsFire(t *testing.T) {
-	s := &shard{replicas: highWatermark10{}}
+	s := &Shard{cfg: &Config{Replicas: highWatermark10{}}}
 	s.assertCommitted(replica.Appended{LastOffset: 9})
 	invariants.Expect(t, 23, func() { s.assertCommitted(replica.Appended{LastOffset: 10}) })
 }

@@ -1,4 +1,4 @@
-package group
+package shard
 
 import (
 	"errors"
@@ -17,8 +17,8 @@ const (
 	// batchBytesMax bounds the writes combined into one record batch. It is below Kafka's default max.message.bytes. A
 	// larger write is appended alone, subject to the topic's limit.
 	batchBytesMax = 900 << 10
-	// queueBytesMax bounds the write queue (I20). Further writes fail with a retriable error.
-	queueBytesMax = 32 << 20
+	// QueueBytesMax bounds the write queue (I20). Further writes fail with a retriable error.
+	QueueBytesMax = 32 << 20
 	// recordBytes is the maximum encoding overhead of one record.
 	recordBytes = 32
 )
@@ -39,7 +39,7 @@ func sizeOf(w *machine.Write) int {
 }
 
 // appendNext starts appending the queued writes, unless an append is already in flight.
-func (s *shard) appendNext() {
+func (s *Shard) appendNext() {
 	if s.appended != nil || len(s.queue) == 0 {
 		return
 	}
@@ -63,7 +63,7 @@ func (s *shard) appendNext() {
 
 // append writes a batch and waits for the in-sync replicas. It has no timeout, because the batch can still commit as
 // long as this broker leads. Client requests time out separately.
-func (s *shard) append(writes []*machine.Write) error {
+func (s *Shard) append(writes []*machine.Write) error {
 	now := time.Now().UnixMilli()
 	var records []recordbatch.Record
 	for _, w := range writes {
@@ -75,24 +75,24 @@ func (s *shard) append(writes []*machine.Write) error {
 	if err != nil {
 		return err
 	}
-	a, err := s.replicas.Append(s.id, encoded, replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: s.leaderEpoch, Urgent: true})
+	a, err := s.cfg.Replicas.Append(s.id, encoded, replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: s.leaderEpoch, Urgent: true})
 	if err != nil {
 		return err
 	}
-	err = s.replicas.AwaitReplicated(s.life, []replica.Appended{a})[0]
+	err = s.cfg.Replicas.AwaitReplicated(s.life, []replica.Appended{a})[0]
 	if invariants.Enabled && err == nil {
 		s.assertCommitted(a)
 	}
 	return err
 }
 
-// completeBatch passes the result of an append to the groups. It returns false if the outcome is unknown; the caller
+// completeBatch passes the result of an append to the machine. It returns false if the outcome is unknown; the caller
 // must then reload the partition.
-func (s *shard) completeBatch(b batch) bool {
+func (s *Shard) completeBatch(b batch) bool {
 	o, known := outcome(b.err)
 	switch {
 	case !known:
-		s.logger.Info("reloading groups after a write with an unknown outcome", "error", b.err)
+		s.logger.Info("reloading coordinator state after a write with an unknown outcome", "error", b.err)
 		return false
 	case o.Refusal == kerr.MessageTooLarge && len(b.writes) > 1:
 		for _, w := range b.writes {
@@ -103,7 +103,7 @@ func (s *shard) completeBatch(b batch) bool {
 		return true
 	}
 	for _, w := range b.writes {
-		s.applyEffects(s.groups.CompleteWrite(time.Now(), w, o))
+		s.applyEffects(s.machine.CompleteWrite(time.Now(), w, o))
 	}
 	return true
 }
