@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -66,7 +67,7 @@ func (d *diskSpace) run() {
 	}
 	for {
 		d.check()
-		if !d.sleep(spaceCheckInterval) {
+		if !sleep.For(d.ctx, spaceCheckInterval) {
 			return
 		}
 	}

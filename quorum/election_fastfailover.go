@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -163,7 +164,7 @@ func (f *fastFailover) locateLeader() {
 			return
 		}
 		for leader := f.raft.network.Heard(); leader == f.raft.network.Heard() && f.raft.layer.Locate(f.ctx, leader.Leader) != nil; {
-			if !f.sleep(locateRetry) {
+			if !sleep.For(f.ctx, locateRetry) {
 				return
 			}
 		}
@@ -188,7 +189,7 @@ func (f *fastFailover) confirmGone(s *suspicion) bool {
 		if f.isGone(s, probeTimeoutFactor*pause) {
 			return true
 		}
-		if !f.sleep(pause) || !s.holds(f.view()) {
+		if !sleep.For(f.ctx, pause) || !s.holds(f.view()) {
 			return false
 		}
 		pause *= 2

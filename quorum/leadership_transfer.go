@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -227,9 +228,7 @@ func (t *transfers) awaitLeader(ctx context.Context) int32 {
 		if leader, ok := t.raft.leader(); ok && leader != t.self {
 			return leader.NodeID
 		}
-		select {
-		case <-time.After(step):
-		case <-ctx.Done():
+		if !sleep.For(ctx, step) {
 			return t.raft.leaderID()
 		}
 	}

@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"context"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -22,16 +21,6 @@ type local struct {
 	ctx         context.Context //nolint:containedctx // ends with the member; its goroutines share it
 	// fail stops the node with an exit error. It does not block.
 	fail func(*exit.Error)
-}
-
-// sleep waits for d. It returns false if the member stops first.
-func (l *local) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-l.ctx.Done():
-		return false
-	}
 }
 
 // signal wakes a goroutine. Its capacity is 1, so repeated signals coalesce.

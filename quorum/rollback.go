@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
@@ -131,9 +132,7 @@ func (r *rollback) raftBarrier() error {
 		if err == nil || !timedOut && !transferring || !r.raft.leadsIn(term) {
 			return err
 		}
-		select {
-		case <-time.After(rollbackBarrierPause):
-		case <-r.ctx.Done():
+		if !sleep.For(r.ctx, rollbackBarrierPause) {
 			return r.ctx.Err()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
@@ -85,7 +86,7 @@ func (s *snapshotter) run() {
 		}
 		s.snapshotAndLog(reason)
 		age.Reset(s.interval())
-		if !s.sleep(snapshotRetry) {
+		if !sleep.For(s.ctx, snapshotRetry) {
 			return
 		}
 	}

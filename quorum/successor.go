@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/loglimit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -119,7 +120,7 @@ func (s *successor) confirm() {
 		}
 		s.raft.layer.Inquire(s.ctx, s.peers.memberAddresses()...)
 		s.alertPeers()
-		if !s.sleep(inquiryPause) {
+		if !sleep.For(s.ctx, inquiryPause) {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/identity"
 )
@@ -70,10 +71,7 @@ func (j *joiner) run() {
 		if plan := n.view.Load().plan; plan == nil || plan.Join != nil { // never interfere with an init or a recovery
 			j.report(j.request(ctx, false))
 		}
-		select {
-		case <-time.After(joinInterval):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, joinInterval)
 	}
 }
 
@@ -180,9 +178,7 @@ func (n *Node) setAside(ctx context.Context) (aside string, err error) {
 		if !errors.Is(err, errNoController) {
 			return "", err
 		}
-		select {
-		case <-time.After(joinInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, joinInterval) {
 			return "", err
 		}
 	}

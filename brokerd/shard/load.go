@@ -8,6 +8,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 const (
@@ -37,7 +38,7 @@ func (s *Shard) load() bool {
 			return true
 		}
 		s.logger.Warn("cannot load coordinator state", "error", err)
-		if !s.pause(loadPause) {
+		if !sleep.For(s.life, loadPause) {
 			return false
 		}
 	}

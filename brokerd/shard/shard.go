@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // Shard runs the machine of one partition in one leader epoch. Its exported methods are safe for concurrent use.
@@ -103,7 +104,7 @@ func (s *Shard) run() {
 		s.serve()
 		s.machine.Release()
 		s.queue, s.queued = nil, 0
-		if !s.pause(reloadPause) {
+		if !sleep.For(s.life, reloadPause) {
 			return
 		}
 	}
@@ -140,18 +141,6 @@ func (s *Shard) serve() {
 		s.appendNext()
 		s.updateStats()
 		timer.Reset(time.Until(s.machine.Next()))
-	}
-}
-
-// pause sleeps for d. It returns false if the shard is stopped first.
-func (s *Shard) pause(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-s.life.Done():
-		return false
 	}
 }
 
