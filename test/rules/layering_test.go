@@ -87,7 +87,7 @@ var layers = []string{
 	"cmd/localcluster/netns",
 	"cmd/skiff/output",
 	"cmd/localcluster",
-	"cmd/skiff/explain",
+	"cmd/inspect/explain",
 	"cmd/skiff/command",
 	"cmd/skiff",
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/skiff/explain"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
