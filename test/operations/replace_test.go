@@ -36,7 +36,7 @@ func TestAllQuorumNodesAreReplacedUnderLoad(t *testing.T) {
 	load := startMixedLoad(t, c)
 
 	loseDisk(t, c, "c3")
-	q.expect("skiff quorum replace 103@", "status")
+	q.expect("`skiff quorum replace 103`", "status")
 	q.expect("exit status 78", "add", "103@"+q.voters[103])
 	q.expect("as a learner", "replace", "103", "--dry-run")
 	q.change(load, "replace", "103")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -44,6 +45,8 @@ var causesFirst = []problemKind{
 	problemReplication, problemReassignment, problemGivenUp, problemClock,
 }
 
+func (k problemKind) rank() int { return slices.Index(causesFirst, k) }
+
 // problem is one thing that an operator must repair.
 type problem struct {
 	Kind  problemKind `json:"kind"`
@@ -51,6 +54,10 @@ type problem struct {
 	Fix   string      `json:"fix"`
 	// Brokers are those that have the problem. For a link they are the follower, the leader and any further followers.
 	Brokers []int32 `json:"brokers,omitempty"`
+	// latent is set if the quorum works in full despite the problem, so that a rolling restart may go on.
+	latent bool
+	// diskGone is set if a voter's directory is known to be lost.
+	diskGone bool
 }
 
 // of sets the brokers of p, which may be nil.
@@ -61,18 +68,34 @@ func (p *problem) of(brokers ...int32) *problem {
 	return p
 }
 
-func newProblem(kind problemKind, fix, format string, args ...any) *problem {
-	return &problem{Kind: kind, Cause: fmt.Sprintf(format, args...), Fix: fix}
+// latentIf sets latent of p, which may be nil.
+func (p *problem) latentIf(latent bool) *problem {
+	if p != nil {
+		p.latent = latent
+	}
+	return p
 }
 
-func (d diagnosis) as(kind problemKind) *problem {
-	return &problem{Kind: kind, Cause: d.cause, Fix: d.fix}
+// joined merges the causes and the fixes of several problems, and drops duplicates.
+func joined(list []*problem) (cause, fix string) {
+	var causes, fixes []string
+	for _, p := range list {
+		causes = append(causes, p.Cause)
+		if !slices.Contains(fixes, p.Fix) {
+			fixes = append(fixes, p.Fix)
+		}
+	}
+	return strings.Join(causes, "; "), strings.Join(fixes, "; ")
+}
+
+func newProblem(kind problemKind, fix, format string, args ...any) *problem {
+	return &problem{Kind: kind, Cause: fmt.Sprintf(format, args...), Fix: fix}
 }
 
 // byCause drops the nil elements and sorts the others by causesFirst.
 func byCause(list []*problem) []*problem {
 	list = slices.DeleteFunc(list, func(p *problem) bool { return p == nil })
-	slices.SortStableFunc(list, func(a, b *problem) int { return slices.Index(causesFirst, a.Kind) - slices.Index(causesFirst, b.Kind) })
+	slices.SortStableFunc(list, func(a, b *problem) int { return a.Kind.rank() - b.Kind.rank() })
 	return list
 }
 
@@ -123,7 +146,8 @@ func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
 	defer c.Close()
 	status := inspectQuorum(ctx, c, controllers, f.timeout/3) // a node that hangs must not use up the time for the others
 	status.local = f.fetchLocalFixes(ctx)
-	r := &doctorReport{Problems: append([]*problem{}, status.problems()...), State: []string{status.summary()}, Notes: status.notes()}
+	status.diagnose()
+	r := &doctorReport{Problems: append([]*problem{}, status.Problems...), State: []string{status.summary()}, Notes: status.notes()}
 	if known := status.reference(); known == nil || !known.Active {
 		f.examineWithoutController(ctx, c, status, r)
 	} else if brokers, err := f.fetchBrokers(ctx, status); client.IsDenial(err) {

@@ -75,36 +75,75 @@ func certificateProblem(from, to string, failure quorumv1.DialFailure, detail st
 	return newProblem(problemCertificate, fix, "%s rejects the certificate of %s: %s", verifier, holder, detail)
 }
 
-// voterProblem returns the most basic problem of the node n that should be the voter v, or nil.
-func (s quorumStatus) voterProblem(known *nodeStatus, v quorumVoter, n nodeStatus) *problem {
-	member := known.member(v)
+// votesAs reports whether the node runs with the directory of the voter v.
+func (n nodeStatus) votesAs(v quorumVoter, known *nodeStatus) bool {
+	return n.Cluster == known.Cluster && n.Lineage == known.Lineage && n.Directory == v.Directory
+}
+
+// voterProblem returns the most basic problem of a voter, or nil. majority reports whether enough voters can vote.
+func (s quorumStatus) voterProblem(known *nodeStatus, v quorumVoter, majority bool) *problem {
+	n := s.nodeOf(v)
 	switch {
-	case member.GetLeaving():
-		return nil // diagnose reports the progress of the change
-	case n.silent() && s.local.nodes[v.ID] != "":
-		return cmp.Or(s.local.certificateExit(n.name(), v.ID), s.missingVoter(n).as(problemNodeDown))
-	case n.State == unreachable && member.GetHealthy():
+	case n.rejection() != nil || s.isLeaving(v): // changeProblems reports the progress of the change
+		return n.rejection()
+	case n.silent():
+		return s.silentVoter(known, v, majority)
+	case n.Lineage == "" && n.Directory == v.Directory:
+		return newProblem(problemNotReady, resumeFix, "%s has not completed the init, recovery or restore", n.name())
+	case n.Lineage == "" && !n.isJoining():
+		return s.emptyVoter(known, v)
+	case n.isJoining(): // only an active controller reports that v is leaving
+		p := newProblem(problemNotReady, "the replacement continues when a controller is active", "the replacement of %s does not vote yet", n.name())
+		p.diskGone = n.Address == v.Address || n.Lineage == ""
+		return p
+	case n.Cluster != known.Cluster:
+		return n.otherCluster(known, fmt.Sprintf("mount the volume of cluster %s on %[2]s, or correct the address; if that volume is lost, start %[2]s with an empty directory", known.Cluster, n.name()))
+	case n.Lineage != known.Lineage:
+		return newProblem(problemWrongCluster, "start "+n.name()+" with the directory that the restore was written to", "%s has metadata from before a restore", n.name())
+	case n.Directory != v.Directory:
+		return newProblem(problemWrongCluster, "start "+n.name()+" with its own directory", "%s is running with the wrong data directory", n.name())
+	}
+	p := cmp.Or(n.ownProblem(s.level(known)), s.connectionProblem(n))
+	if p == nil && !n.Ready && known.Active {
+		return newProblem(problemNotReady, waitFix, "%s is not ready yet", n.name())
+	}
+	return p.latentIf(n.Ready && !n.Frozen && !n.DiskLow)
+}
+
+// silentVoter explains why a voter has not returned its status.
+func (s quorumStatus) silentVoter(known *nodeStatus, v quorumVoter, majority bool) *problem {
+	n := s.nodeOf(v)
+	address, localFix := cmp.Or(n.Address, "address unknown"), s.local.nodes[v.ID]
+	fix := cmp.Or(localFix, fmt.Sprintf("start %s (%s) or restart it, and read its log if it exits", n.name(), address))
+	switch {
+	case localFix == "" && n.State == unreachable && known.member(v).GetHealthy():
 		return newProblem(problemAddress, "check the network from this machine, and advertised.listeners of that node",
 			"%s follows the active controller, but does not answer this command at %s", n.name(), n.Address)
-	case n.silent() && s.wrongID(n) != nil:
-		return s.wrongID(n)
-	case n.silent():
-		return newProblem(problemNodeDown,
-			fmt.Sprintf("start or restart it, and read its log if it exits; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, s.replaceAdvice(known, v, n)),
-			"%s does not answer (%s): %s", n.name(), orUnknownAddress(n.Address), cmp.Or(n.Trouble, "no node with this id was found"))
-	case n.Lineage == "" && n.Directory == v.Directory:
-		return nil // diagnose reports the interrupted init
-	case n.isJoining():
-		return nil // diagnose reports the replacement that waits for a controller
-	case s.asksToJoin(n):
-		return s.emptyVoter(n).as(problemNotReady)
-	case n.Lineage == "":
-		return newProblem(problemLostDisk, "if its volume is only unmounted, mount it and restart the node; otherwise "+s.replaceAdvice(known, v, n),
-			"%s has lost its disk: its data directory is empty", n.name())
-	case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
-		return n.wrongDisk(known).as(problemWrongCluster)
+	case localFix != "" || !majority:
+		return cmp.Or(s.local.certificateExit(n.name(), v.ID), s.wrongID(n), newProblem(problemNodeDown, fix, "%s does not answer", n.name()))
 	}
-	return cmp.Or(n.ownProblem(s.level(known)), s.connectionProblem(n))
+	fix += fmt.Sprintf("; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, s.replaceAdvice(known, v, n))
+	return cmp.Or(s.wrongID(n), newProblem(problemNodeDown, fix, "%s does not answer (%s): %s", n.name(), address, cmp.Or(n.Trouble, "no node with this id was found")))
+}
+
+// emptyVoter diagnoses a node that has a voter's id and an empty directory.
+func (s quorumStatus) emptyVoter(known *nodeStatus, v quorumVoter) *problem {
+	n := s.nodeOf(v)
+	if waiting := n.result.status.GetJoining(); waiting != "" && known.Active { // after a rejoin, or with auto-join
+		return newProblem(problemNotReady, n.name()+" joins by itself, usually within 30 s; if it does not, correct what it is waiting for",
+			"%s is waiting to join with an empty directory: %s", n.name(), waiting)
+	}
+	p := newProblem(problemLostDisk, fmt.Sprintf("if the volume of %s is only unmounted, mount it and restart the node; otherwise %s", n.name(), s.replaceAdvice(known, v, n)),
+		"%s has lost its disk: its data directory is empty", n.name())
+	p.diskGone = true
+	if !known.Active {
+		p.Fix += " once a controller is active"
+	}
+	return p
+}
+
+func (n nodeStatus) otherCluster(known *nodeStatus, fix string) *problem {
+	return newProblem(problemWrongCluster, fix, "node %d at %s belongs to cluster %s, the others to cluster %s", n.ID, n.Address, n.Cluster, known.Cluster)
 }
 
 // member returns the active controller's view of a voter. It is nil if n is not the active controller.
@@ -142,7 +181,7 @@ func (n nodeStatus) ownProblem(level int32) *problem {
 	case n.DiskLow:
 		return newProblem(problemDisk, "free space on that disk or enlarge it; do not delete files in the data directory", "the disk of %s is nearly full", n.name())
 	case n.Frozen:
-		return newProblem(problemNotReady, "inspect the entry with `skiff log dump DIRECTORY`", "%s cannot apply the metadata: %s", n.name(), n.Trouble)
+		return newProblem(problemNotReady, "start the newest version on "+n.name()+"; `skiff log dump DIRECTORY` shows the entry", "%s cannot apply the metadata: %s", n.name(), n.Trouble)
 	}
 	return nil
 }

@@ -15,46 +15,153 @@ import (
 // but certificates, tokens and the times in the history do.
 const clockSkewMax = time.Second
 
-// problems returns what is wrong with the quorum, causes first. It has at most one problem for each voter, apart from
-// its clock. It is not empty if diagnose finds anything.
-func (s quorumStatus) problems() []*problem {
-	list := []*problem{s.twoQuorums(), s.rolledBack()}
-	running := false
-	for _, n := range s.Nodes {
-		list = append(list, n.rejection())
-		running = running || n.reachable() || n.rejection() != nil
-	}
-	if !running {
-		return []*problem{s.diagnose().as(problemNodeDown)}
-	}
+// recoveryPage is the runbook for lost quorum disks.
+const recoveryPage = `"Lose the majority" in docs/operate/recovery.md`
+
+// resumeFix is the next step for a node that has a plan which is not committed.
+const resumeFix = "repeat the same `skiff quorum init`, `skiff quorum recover` or `skiff snapshot restore`: it resumes where it stopped"
+
+// mountFix precedes the advice to recover. A recovery cannot be undone, and drops what only the missing disks have.
+const mountFix = "if the volumes are only unmounted, mount them and restart the nodes"
+
+// waitFix is the next step for a state that usually ends by itself.
+const waitFix = "repeat the command in a few seconds; the TROUBLE column of `skiff quorum status` shows what each node is waiting for"
+
+// diagnose sets Problems and Healthy from the responses of the nodes.
+func (s *quorumStatus) diagnose() {
+	list := []*problem{s.twoQuorums().latentIf(true), s.rolledBack().latentIf(true), s.clockSkew().latentIf(true)}
 	if known := s.reference(); known != nil {
-		list = append(list, s.voterProblems(known)...)
+		list = slices.Concat(list, s.voterProblems(known), s.changeProblems(), s.strangers(known))
+	} else {
+		list = append(list, s.withoutMetadata()...)
 	}
-	if list = byCause(list); len(list) == 0 && s.diagnose() != (diagnosis{}) {
-		list = append(list, s.diagnose().as(problemNotReady))
-	}
-	return byCause(append(list, s.clockSkew()))
+	s.Problems = byCause(list)
+	s.Healthy = !slices.ContainsFunc(s.Problems, func(p *problem) bool { return !p.latent })
 }
 
-// voterProblems checks each voter in known.Voters, and that no further address leads to another cluster.
-func (s quorumStatus) voterProblems(known *nodeStatus) []*problem {
-	var list []*problem
-	for _, v := range known.Voters {
-		if n := s.nodeOf(v); n.rejection() == nil {
-			list = append(list, s.voterProblem(known, v, n))
-		}
-	}
+// withoutMetadata returns the problems of a quorum in which no initialised node has returned its status.
+func (s quorumStatus) withoutMetadata() (list []*problem) {
+	var addresses, reasons []string
 	for _, n := range s.Nodes {
-		if n.inOtherCluster(known) && !slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return s.nodeOf(v).Address == n.Address }) {
-			list = append(list, n.notAVoter(known).as(problemWrongCluster))
+		if p := n.rejection(); p != nil {
+			list = append(list, p)
+		}
+		addresses = append(addresses, n.Address)
+		if !slices.Contains(reasons, n.Trouble) {
+			reasons = append(reasons, n.Trouble)
 		}
 	}
-	if known.Active || len(s.survey(known).serving) > len(known.Voters)/2 {
+	switch {
+	case len(list) > 0:
 		return list
+	case slices.ContainsFunc(s.Nodes, nodeStatus.reachable):
+		return []*problem{s.beforeInit()}
 	}
-	// Drop the advice for single voters, because it needs a majority. The diagnosis names the missing voters.
-	list = slices.DeleteFunc(byCause(list), func(p *problem) bool { return p.Kind == problemLostDisk || p.Kind == problemNodeDown })
-	return append(list, s.diagnose().as(problemNoMajority))
+	return []*problem{newProblem(problemNodeDown, cmp.Or(s.local.cluster, "start the nodes, or correct the addresses; if they use TLS, check --command-config"),
+		"no quorum node answers at %s: %s", strings.Join(addresses, ", "), strings.Join(reasons, "; "))}
+}
+
+// beforeInit diagnoses a quorum in which all responding nodes are empty.
+func (s quorumStatus) beforeInit() *problem {
+	var silent, voters []string
+	var wiped []int32
+	for _, n := range s.Nodes {
+		switch {
+		case n.State == preparedState:
+			return newProblem(problemNotReady, resumeFix, "an init, a recovery or a restore was interrupted")
+		case n.silent():
+			silent = append(silent, n.Address)
+		case n.result.status.GetWiped():
+			wiped = append(wiped, n.ID)
+		default:
+			voters = append(voters, fmt.Sprintf("%d@%s", n.ID, n.Address))
+		}
+	}
+	switch {
+	case len(silent) > 0:
+		return newProblem(problemNotReady, fmt.Sprintf("start the node at %s first; if all disks of the quorum are lost, follow %s", strings.Join(silent, " and at "), recoveryPage),
+			"the reachable nodes are not initialised; %s may have the metadata", strings.Join(silent, ", "))
+	case len(wiped) > 0:
+		return newProblem(problemNotReady, "run `skiff doctor` with the addresses of all quorum nodes; if all disks are lost, follow "+recoveryPage,
+			"members of an existing quorum have connected to these nodes, which have lost their disks: %s", ids(wiped))
+	}
+	return newProblem(problemNotReady,
+		fmt.Sprintf("for a new cluster: `skiff quorum init --voters %s`; if these nodes had a cluster before, their disks are lost: follow %s", strings.Join(voters, ","), recoveryPage),
+		"the quorum is not initialised")
+}
+
+// voterProblems returns at most one problem for each voter in known.Voters. If too few of them can vote, one problem
+// replaces those of the missing voters, because the advice for a single voter needs a majority.
+func (s quorumStatus) voterProblems(known *nodeStatus) []*problem {
+	var list, missing []*problem
+	var lost []int32
+	majority := known.Active || s.margin(known) >= 0
+	for _, v := range known.Voters {
+		n := s.nodeOf(v)
+		p := s.voterProblem(known, v, majority)
+		switch {
+		case p == nil:
+		case majority || p.Kind.rank() < problemNoMajority.rank() || n.votesAs(v, known) && p.Kind != problemLostDisk:
+			list = append(list, p)
+		case !n.votesAs(v, known):
+			missing = append(missing, p)
+			if p.diskGone {
+				lost = append(lost, v.ID)
+			}
+		}
+	}
+	switch {
+	case !majority:
+		list = append(list, s.noMajority(known, missing, lost))
+	case !known.Active:
+		list = append(list, newProblem(problemNotReady, waitFix, "no controller is active"))
+	}
+	return list
+}
+
+// margin returns how many more voters run with their own disks than a majority needs.
+func (s quorumStatus) margin(known *nodeStatus) int {
+	margin := -(len(known.Voters)/2 + 1)
+	for _, v := range known.Voters {
+		if s.nodeOf(v).votesAs(v, known) {
+			margin++
+		}
+	}
+	return margin
+}
+
+// noMajority advises a recovery only if too many voters are known to have lost their disks.
+func (s quorumStatus) noMajority(known *nodeStatus, missing []*problem, lost []int32) *problem {
+	voters, need := len(known.Voters), len(known.Voters)/2+1
+	if voters-len(lost) < need {
+		return newProblem(problemNoMajority, fmt.Sprintf("%s; otherwise recover the metadata with `skiff quorum recover`: follow %s, and keep the disks that are left", mountFix, recoveryPage),
+			"%d of %d voters have lost their disks (%s): a majority of %d is needed, so the quorum cannot recover by itself", len(lost), voters, ids(lost), need)
+	}
+	cause, fix := joined(missing)
+	return newProblem(problemNoMajority, cmp.Or(fix, "repair the missing voters")+"; if a majority of the disks is lost, follow "+recoveryPage,
+		"%d of %d voters can vote and %d are needed, so no change is possible%s", need+s.margin(known), voters, need, strings.TrimSuffix(": "+cause, ": "))
+}
+
+// strangers returns the problems of the addresses that belong to no voter.
+func (s quorumStatus) strangers(known *nodeStatus) (list []*problem) {
+	for _, n := range s.Nodes {
+		hasVoterID := slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID })
+		removedFromLocal := n.silent() && s.local.nodes != nil // `skiff up` keeps the address, so there is nothing to correct
+		switch {
+		case slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return s.nodeOf(v).Address == n.Address }):
+		case n.Lineage != "" && n.Cluster != known.Cluster:
+			list = append(list, n.otherCluster(known, "correct the address in --controllers or SKIFF_CONTROLLERS"))
+		case n.isJoining() || removedFromLocal || hasVoterID:
+			list = append(list, n.rejection().latentIf(true))
+		case n.silent():
+			list = append(list, cmp.Or(n.rejection(), newProblem(problemNotReady, "if a node has moved or was removed, correct the address in --controllers or SKIFF_CONTROLLERS",
+				"nothing answers at %s, and no voter has registered that address", n.Address)))
+		default:
+			list = append(list, newProblem(problemNotReady, fmt.Sprintf("stop node %d, or start it empty and run `skiff quorum add %d@%s`", n.ID, n.ID, n.Address),
+				"node %d at %s is not a voter", n.ID, n.Address))
+		}
+	}
+	return list
 }
 
 // twoQuorums finds the result of a recovery that ran while the old majority was still working.
@@ -133,7 +240,7 @@ func (s quorumStatus) summary() string {
 	if known == nil || !known.Active {
 		return "no active controller was found; without one the metadata cannot change, and brokers keep their current roles"
 	}
-	spare := len(s.survey(known).serving) - (len(known.Voters)/2 + 1)
+	spare := s.margin(known)
 	if membership := known.result.status.GetMembership(); membership != nil {
 		spare = int(membership.GetMargin())
 	}

@@ -101,13 +101,32 @@ func TestDoctorAdvisesOnlyWhatIsPossible(t *testing.T) {
 			[]func(int){func(int) {}, s.silence, s.wipe}[rest%3](i)
 		}
 		list := s.problems()
-		if (len(list) == 0) != (s.diagnose() == diagnosis{}) {
-			t.Errorf("combination %d: doctor has %d problems, and status has %+v", c, len(list), s.diagnose())
+		if (len(list) == 0) != (s.verdict().Code == 0) {
+			t.Errorf("combination %d: doctor has %d problems, and status has %+v", c, len(list), s.verdict())
 		}
 		for _, p := range list {
 			if s.ActiveID >= 0 && strings.Contains(p.Fix, "recover") || s.ActiveID < 0 && p.Kind == problemLostDisk {
 				t.Errorf("combination %d with controller %d: %+v", c, s.ActiveID, p)
 			}
+		}
+	}
+}
+
+// A rolling restart waits until `skiff quorum status` exits with 0, so a problem that costs no vote must not fail it.
+func TestALatentProblemLeavesTheQuorumHealthy(t *testing.T) {
+	for name, change := range map[string]func(*quorumv1.StatusResponse){
+		"clock":          func(st *quorumv1.StatusResponse) { st.TimeMs += 1100 },
+		"second quorum":  func(st *quorumv1.StatusResponse) { st.SecondQuorum = "lineages 1/x and 2/y" },
+		"not registered": func(st *quorumv1.StatusResponse) { st.NotRegistered = "no such host" },
+		"older build":    func(st *quorumv1.StatusResponse) { st.NewestLevel = fsm.Level2 },
+	} {
+		s := examinedQuorum(3)
+		change(s.Nodes[2].result.status)
+		if len(s.problems()) != 1 || s.verdict().Code != 0 {
+			t.Errorf("%s: %d problems and %+v, want one problem and no error", name, len(s.problems()), s.verdict())
+		}
+		if s.Nodes[2].Ready = false; !strings.Contains(s.verdict().Cause, s.problems()[0].Cause) {
+			t.Errorf("%s on a node that is not ready: %+v", name, s.verdict())
 		}
 	}
 }
@@ -162,7 +181,7 @@ func TestNoCommandAdvisesToStartARunningNode(t *testing.T) {
 	check := func(s quorumStatus, kind problemKind, want string) {
 		t.Helper()
 		checkCause(t, s.problems(), kind, want)
-		if fix := s.diagnose().fix; !strings.Contains(fix, want) {
+		if fix := s.verdict().Fix; !strings.Contains(fix, want) {
 			t.Errorf("status advises %q, want %q", fix, want)
 		}
 	}
@@ -192,7 +211,7 @@ func TestInterruptedRecoveryDoesNotLookLikeAnEmptyDisk(t *testing.T) {
 	s.wipe(2)
 	s.Nodes[2].State, s.Nodes[2].Directory = preparedState, "disk2"
 	checkCause(t, s.problems(), problemNotReady, "skiff quorum recover")
-	if trouble := s.shortTrouble(s.Nodes[2]); strings.Contains(trouble, "empty") {
+	if trouble := s.troubleCell(s.Nodes[2]); strings.Contains(trouble, "empty") {
 		t.Errorf("TROUBLE is %q", trouble)
 	}
 }

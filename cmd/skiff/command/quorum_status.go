@@ -69,6 +69,8 @@ type quorumStatus struct {
 	// Tolerance and Changes come from the active controller.
 	Tolerance *voterSet      `json:"tolerance,omitempty"`
 	Changes   []memberChange `json:"changes,omitempty"`
+	// Problems are in the order in which to repair them. A healthy quorum can have some, such as a wrong clock.
+	Problems []*problem `json:"-"`
 	// local is used only for the diagnosis.
 	local localFixes
 }
@@ -88,6 +90,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 			local := f.fetchLocalFixes(ctx) // first, because a node that hangs can use up the time
 			status := inspectQuorum(ctx, c, controllers, f.timeout)
 			status.local = local
+			status.diagnose()
 			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
 				return err
 			}
@@ -106,7 +109,7 @@ func (s quorumStatus) table() output.Rows {
 	table := output.Rows{Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble"}}
 	for _, n := range s.Nodes {
 		table.Add(n.idText(), n.Address, n.Role, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, shorten(n.Digest), n.Active,
-			n.behindText(), n.heardText(), n.Build, s.shortTrouble(n))
+			n.behindText(), n.heardText(), n.Build, s.troubleCell(n))
 	}
 	return table
 }
@@ -114,21 +117,33 @@ func (s quorumStatus) table() output.Rows {
 // shorten truncates a digest for a table.
 func shorten(digest string) string { return digest[:min(12, len(digest))] }
 
-// exitError returns nil if the quorum is healthy, and the diagnosis otherwise.
-func (s quorumStatus) exitError() error {
-	d := s.diagnose()
+// troubleCell returns a node's own message, unless that repeats or contradicts the problems below the table.
+func (s quorumStatus) troubleCell(n nodeStatus) string {
 	switch {
-	case d == diagnosis{}:
-		return nil
-	case !slices.ContainsFunc(s.Nodes, nodeStatus.reachable):
-		return exit.Failed(d.fix, "%s", d.cause)
-	case strings.HasPrefix(d.fix, waitFix):
-		// Waiting does not help if doctor has a cause, such as a changed address.
-		if p := s.problems()[0]; p.Kind != problemNotReady && p.Kind != problemNodeDown {
-			d = diagnosis{d.cause + "; " + p.Cause, p.Fix}
-		}
+	case n.silent() || n.Frozen || n.isJoining():
+	case n.State == preparedState: // the survivor of a recovery may have the only copy of the metadata
+		return "an init, a recovery or a restore is unfinished; keep this disk"
+	case n.Lineage == "":
+		return "empty"
+	case slices.ContainsFunc(s.Problems, func(p *problem) bool { return p.Kind == problemNoMajority }):
+		return "no majority"
 	}
-	return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the quorum is not healthy: " + d.cause, Fix: d.fix}
+	return n.Trouble
+}
+
+// exitError returns nil if the quorum is healthy, and its problems otherwise.
+func (s quorumStatus) exitError() error {
+	if s.Healthy {
+		return nil
+	}
+	if !slices.ContainsFunc(s.Nodes, nodeStatus.reachable) {
+		return exit.Failed(s.Problems[0].Fix, "%s", s.Problems[0].Cause)
+	}
+	cause, fix := joined(s.Problems)
+	if known := s.reference(); known != nil && known.Active && len(known.Voters) > 2 && s.margin(known) == 0 {
+		cause += "; the quorum still works, but one more failure will stop it"
+	}
+	return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the quorum is not healthy: " + cause, Fix: fix}
 }
 
 // lineageText formats a lineage, and the zero value as "".
@@ -228,7 +243,6 @@ func collectQuorumStatus(known []string, fetch func([]string) []statusResult) qu
 		}
 		return strings.Compare(a.Address, b.Address)
 	})
-	result.Healthy = result.diagnose() == diagnosis{}
 	return result
 }
 
@@ -320,4 +334,85 @@ func (s *quorumStatus) add(a statusResult) {
 		s.ClusterID = st.GetPlan().GetClusterId()
 	}
 	s.Nodes = append(s.Nodes, n)
+}
+
+// quorumVoter is an entry of the quorum's voter list.
+type quorumVoter struct {
+	ID        int32
+	Directory string
+	Address   string
+}
+
+func (n nodeStatus) reachable() bool { return !n.silent() }
+
+// reference returns the node to take the voter list from, or nil if no initialised node responded. It prefers the
+// active controller, then the cluster with the most nodes, then the newest metadata.
+func (s quorumStatus) reference() *nodeStatus {
+	var best *nodeStatus
+	clusterSize := func(n *nodeStatus) (count int) {
+		for _, other := range s.Nodes {
+			if other.Lineage != "" && other.Cluster == n.Cluster {
+				count++
+			}
+		}
+		return count
+	}
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		if n.Lineage == "" {
+			continue
+		}
+		if best == nil || cmp.Or(compareBool(n.Active, best.Active), clusterSize(n)-clusterSize(best),
+			cmp.Compare(n.lineage.Number, best.lineage.Number), cmp.Compare(n.MetadataOffset, best.MetadataOffset)) > 0 {
+			best = n
+		}
+	}
+	return best
+}
+
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// nodeOf returns the status of the node with the voter's id, or a placeholder if there is no such node.
+func (s quorumStatus) nodeOf(v quorumVoter) nodeStatus {
+	best := nodeStatus{ID: v.ID, Address: v.Address, State: unreachable}
+	for _, n := range s.Nodes {
+		atItsAddress := best.silent() && n.Address == v.Address
+		if n.ID == v.ID && (atItsAddress || n.reachable() && (best.silent() || n.Directory == v.Directory)) {
+			best = n
+		}
+	}
+	return best
+}
+
+// unconfirmed reports whether a restore awaits confirmation. It prefers the active controller's view, because followers
+// may lag. After a restart without a leader, a node has applied only its snapshot, which may precede the confirmation.
+func (s quorumStatus) unconfirmed() bool {
+	if i := slices.IndexFunc(s.Nodes, func(n nodeStatus) bool { return n.Active }); i >= 0 {
+		return s.Nodes[i].Unconfirmed
+	}
+	return slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Unconfirmed && n.CommitIndex >= n.AppliedIndex })
+}
+
+func votersOf(list []*quorumv1.Voter) []quorumVoter {
+	voters := make([]quorumVoter, 0, len(list))
+	for _, v := range list {
+		voters = append(voters, quorumVoter{ID: v.GetNodeId(), Directory: directoryText(v.GetDirectoryId()), Address: v.GetAddress()})
+	}
+	return voters
+}
+
+func directoryText(raw []byte) string {
+	id, err := fsm.UUIDFromBytes(raw)
+	if err != nil {
+		return ""
+	}
+	return id.String()
 }

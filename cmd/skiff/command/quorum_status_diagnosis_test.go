@@ -3,7 +3,6 @@ package command
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -25,6 +24,21 @@ func quorumOf(n int) quorumStatus {
 		})
 	}
 	return s
+}
+
+// problems diagnoses a copy of s.
+func (s quorumStatus) problems() []*problem {
+	s.diagnose()
+	return s.Problems
+}
+
+// verdict returns the error of `skiff quorum status`, or the zero value.
+func (s quorumStatus) verdict() exit.Error {
+	s.diagnose()
+	if err, ok := errors.AsType[*exit.Error](s.exitError()); ok {
+		return *err
+	}
+	return exit.Error{}
 }
 
 // silence makes a node unreachable.
@@ -87,28 +101,29 @@ func TestDiagnosisOfEveryCombination(t *testing.T) {
 
 func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, empty int) {
 	t.Helper()
-	d, n := s.diagnose(), len(s.Nodes)
+	d, n := s.verdict(), len(s.Nodes)
 	need := n/2 + 1
-	if (d == diagnosis{}) != (healthy == n) || (d.cause == "") != (d.fix == "") {
+	if (d.Code == 0) != (healthy == n) || (d.Cause == "") != (d.Fix == "") {
 		t.Errorf("%s: %+v", name, d)
 	}
 	for want, text := range map[string]bool{
 		"recover the metadata":     healthy > 0 && n-empty < need,
-		"only unmounted":           healthy > 0 && n-empty < need,
+		"is only unmounted":        healthy > 0 && n-empty >= need && empty > 0,
+		"are only unmounted":       healthy > 0 && n-empty < need,
 		"once a controller is":     healthy > 0 && healthy < need && n-empty >= need && empty > 0,
-		"skiff quorum replace":     healthy > 0 && n-empty >= need && empty > 0,
+		"skiff quorum replace":     healthy > 0 && n-empty >= need && (empty > 0 || healthy >= need && silent > 0),
 		"the quorum still works":   healthy == need && healthy < n,
 		"so no change is possible": healthy > 0 && healthy < need && n-empty >= need,
 		"may have the metadata":    healthy == 0 && silent > 0 && empty > 0,
 		"skiff quorum init":        healthy == 0 && silent == 0,
 		"no quorum node answers":   silent == n,
 	} {
-		if strings.Contains(d.cause+"\n"+d.fix, want) != text {
+		if strings.Contains(d.Cause+"\n"+d.Fix, want) != text {
 			t.Errorf("%s: contains %q = %t, want %t: %+v", name, want, !text, text, d)
 		}
 	}
 	for _, node := range s.Nodes {
-		if node.silent() && (healthy == 0 || n-empty >= need) && silent < n && !strings.Contains(d.fix, node.Address) {
+		if node.silent() && (healthy == 0 || n-empty >= need) && silent < n && !strings.Contains(d.Fix, node.Address) {
 			t.Errorf("%s: nothing says to start %s: %+v", name, node.Address, d)
 		}
 	}
@@ -157,12 +172,8 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 	} {
 		s := quorumOf(3)
 		c.change(&s)
-		if d := s.diagnose(); !strings.Contains(d.cause, c.cause) || !strings.Contains(d.fix, c.fix) {
+		if d := s.verdict(); !strings.Contains(d.Cause, c.cause) || !strings.Contains(d.Fix, c.fix) || d.Code != exit.CodeUnhealthy {
 			t.Errorf("%s: %+v", name, d)
-		}
-		var stop *exit.Error
-		if err := s.exitError(); !errors.As(err, &stop) || stop.Code != exit.CodeUnhealthy {
-			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
@@ -194,16 +205,17 @@ func TestNodeErrorsAreNotRepeated(t *testing.T) {
 	s.silence(1)
 	s.silence(2)
 	s.Nodes[0].Trouble = "quorum: no leader; peer 102 unreachable since noon: connection refused; peer 103 unreachable since noon: connection refused"
-	text := s.table().Lines[0]
-	if !slices.Contains(text, "quorum: no leader") {
+	s.diagnose()
+	if text := s.troubleCell(s.Nodes[0]); text != "no majority" {
 		t.Errorf("line %q", text)
 	}
-	if d := s.diagnose(); strings.Contains(d.cause+d.fix, "refused") {
+	if d := s.verdict(); strings.Contains(d.Cause+d.Fix, "refused") {
 		t.Errorf("%+v", d)
 	}
 	apart := quorumOf(3)
 	apart.Nodes[0].Trouble = "quorum: no leader; peer 102 unreachable since noon: timeout"
-	if text := apart.table().Lines[0]; !slices.Contains(text, apart.Nodes[0].Trouble) {
+	apart.diagnose()
+	if text := apart.troubleCell(apart.Nodes[0]); text != apart.Nodes[0].Trouble {
 		t.Errorf("nothing else says that 102 cannot be reached from 101: %q", text)
 	}
 }

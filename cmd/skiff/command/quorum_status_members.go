@@ -89,15 +89,14 @@ func (s quorumStatus) isLeaving(v quorumVoter) bool {
 // isJoining reports whether a node is on its way to become a voter.
 func (n nodeStatus) isJoining() bool { return n.Role != "" && n.Role != "voter" }
 
-// changeRemarks describes the changes in progress.
-func (s quorumStatus) changeRemarks() []diagnosis {
-	var list []diagnosis
+// changeProblems describes the changes in progress.
+func (s quorumStatus) changeProblems() (list []*problem) {
 	for _, c := range s.Changes {
 		cause := fmt.Sprintf("node %d at %s is joining: %s", c.ID, c.Address, c.Waiting)
 		if c.Leaving {
 			cause = fmt.Sprintf("directory %s of node %d is leaving: %s", c.Directory, c.ID, c.Waiting)
 		}
-		list = append(list, diagnosis{cause, s.changeFix(c.ID)})
+		list = append(list, &problem{Kind: problemNotReady, Cause: cause, Fix: s.changeFix(c.ID)})
 	}
 	return list
 }
