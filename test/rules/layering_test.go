@@ -79,6 +79,9 @@ var layers = []string{
 
 	"cmd/config",
 	"cmd/config/configtest",
+	"cmd/advice",
+	"cmd/inspect/explain",
+	"cmd/inspect",
 	"cmd/daemon",
 	"cmd/daemon/quorumcmd",
 	"cmd/daemon/brokercmd",
@@ -87,7 +90,6 @@ var layers = []string{
 	"cmd/localcluster/netns",
 	"cmd/skiff/output",
 	"cmd/localcluster",
-	"cmd/inspect/explain",
 	"cmd/skiff/command",
 	"cmd/skiff",
 
@@ -197,6 +199,8 @@ func forbiddenImport(pkg, imported string, inTest bool) string {
 		return "the quorum never calls a broker"
 	case under(imported, "cmd") && !under(pkg, "cmd") && pkg != "skifftest" && !under(pkg, "test"):
 		return "only commands, skifftest and test suites may import cmd"
+	case under(pkg, "cmd/inspect") && (under(imported, "github.com/spf13") || under(imported, "cmd/skiff")):
+		return "inspect parses no flags and prints nothing"
 	case inTest:
 		return ""
 	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" && under(imported, "quorum") && !under(imported, "quorum/client"):
@@ -229,6 +233,9 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		"brokerd":       "quorum/controller",
 		"fsm":           "internal/disk",
 		"cmd/skiff":     "test/records",
+
+		"cmd/inspect":         "github.com/spf13/cobra",
+		"cmd/inspect/explain": "cmd/skiff/output",
 	} {
 		if forbiddenImport(pkg, imported, false) == "" {
 			t.Errorf("%s may import %s", pkg, imported)

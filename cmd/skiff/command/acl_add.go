@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -48,7 +49,7 @@ func (f *finder) aclAdd() *cobra.Command {
 // enforcementNotes names the brokers that ignore ACLs. If the quorum has no report from a broker, the note is general.
 func (f *finder) enforcementNotes(ctx context.Context, c *client.Client) []string {
 	unknown := []string{"note: ACLs are enforced only by brokers that set authorizer.class.name"}
-	ctx, cancel := f.withCatchUpTimeout(ctx)
+	ctx, cancel := inspect.WithCatchUpTimeout(ctx, f.timeout)
 	defer cancel()
 	status, err := c.ActiveStatus(ctx)
 	if err != nil {

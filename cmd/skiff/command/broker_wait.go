@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -102,17 +104,17 @@ func (f *finder) confirmedImage(ctx context.Context, id int32) (_ *fsm.Image, he
 		return nil, 0, err
 	}
 	defer c.Close()
-	statusCtx, cancelStatus := f.withCatchUpTimeout(ctx)
+	statusCtx, cancelStatus := inspect.WithCatchUpTimeout(ctx, f.timeout)
 	defer cancelStatus()
 	status, err := c.ActiveStatus(statusCtx)
 	if err != nil && statusCtx.Err() != nil {
 		return nil, 0, errNoController
 	} else if err != nil {
-		return nil, 0, quorumError("read the metadata", err)
+		return nil, 0, advice.QuorumError("read the metadata", err)
 	}
-	img, err := readPublic(ctx, c, c.ActiveController(), status.GetNextMetadataOffset())
+	img, err := inspect.ReadPublic(ctx, c, c.ActiveController(), status.GetNextMetadataOffset())
 	if img == nil || img.NextOffset() < status.GetNextMetadataOffset() {
-		return nil, 0, quorumError("read the metadata", errors.Join(err, ctx.Err()))
+		return nil, 0, advice.QuorumError("read the metadata", errors.Join(err, ctx.Err()))
 	}
 	for _, o := range status.GetObservers() {
 		if o.GetBrokerId() == id {

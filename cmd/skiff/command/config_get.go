@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -46,7 +47,7 @@ func configGet() *cobra.Command {
 				return err
 			}
 			if described.Err != nil {
-				return exit.Failed(fixFor(described.Err), "%s: %s", target, kafkaError(described.Err, described.ErrMessage))
+				return exit.Failed(advice.ForError(described.Err), "%s: %s", target, advice.KafkaMessage(described.Err, described.ErrMessage))
 			}
 			var values []configValue
 			for _, c := range described.Configs {

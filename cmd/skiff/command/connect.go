@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -15,13 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -42,9 +40,9 @@ type finder struct {
 	format        output.Format
 	asOf          string // value of --as-of; empty means now
 	stderr        io.Writer
-	// clusterID is set by quorum, so that all clients of one command use the same cluster.
+	// clusterID is set by the first connection, so that all clients of one command use the same cluster.
 	clusterID string
-	// dial replaces TCP in tests, except for the Kafka client.
+	// dial replaces TCP in tests.
 	dial tlsfiles.DialFunc
 }
 
@@ -157,7 +155,7 @@ func (f *finder) quorum(ctx context.Context) (*client.Client, []string, error) {
 		return nil, nil, err
 	}
 	if f.clusterID == "" && len(controllers) > 1 {
-		if f.clusterID, err = identifyCluster(ctx, c, controllers); err != nil {
+		if f.clusterID, err = inspect.IdentifyCluster(ctx, c, controllers); err != nil {
 			c.Close()
 			return nil, nil, err
 		}
@@ -173,53 +171,10 @@ func (f *finder) anyQuorum() (*client.Client, []string, error) {
 		return nil, nil, err
 	}
 	if len(found.controllers) == 0 {
-		return nil, nil, exit.Usage("pass --controllers too; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS", "this command needs the quorum's addresses, but only brokers were specified")
+		return nil, nil, inspect.ErrOnlyBrokers
 	}
 	c, err := f.dialQuorum(found.controllers)
 	return c, found.controllers, err
-}
-
-// brokers returns the bootstrap servers. If none were specified, it gets the live brokers from the quorum, and picks
-// the listener that has the protocol of the credentials.
-func (f *finder) brokers(ctx context.Context, credentials *config.Client) ([]string, error) {
-	if err := f.checkRunning(); err != nil {
-		return nil, err
-	}
-	found, err := f.find()
-	if err != nil {
-		return nil, err
-	}
-	if credentials.Protocol == "SSL" && len(found.tlsBrokers) > 0 {
-		return found.tlsBrokers, nil
-	}
-	if len(found.brokers) > 0 {
-		return found.brokers, nil
-	}
-	c, controllers, err := f.quorum(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	img, err := f.currentPublicImage(ctx, c, controllers)
-	if err != nil {
-		return nil, err
-	}
-	var servers []string
-	live := false
-	for b := range img.Brokers() {
-		i := slices.IndexFunc(b.Listeners, func(l fsm.Listener) bool { return l.SecurityProtocol == credentials.ProtocolID() })
-		if !b.Fenced && i >= 0 {
-			servers = append(servers, b.Listeners[i].Address())
-		}
-		live = live || !b.Fenced
-	}
-	if len(servers) == 0 && live {
-		return nil, exit.Usage("pass --command-config with the security.protocol of a listener", "no live broker has a %s listener", cmp.Or(credentials.Protocol, "PLAINTEXT"))
-	}
-	if len(servers) == 0 {
-		return nil, exit.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(controllers, ", "))
-	}
-	return slices.Clip(servers), nil
 }
 
 // withQuorum calls do with a quorum client, within --timeout.
@@ -232,7 +187,7 @@ func (f *finder) withQuorum(cmd *cobra.Command, verb string, do func(context.Con
 	}
 	defer c.Close()
 	if err := do(ctx, c); err != nil {
-		return quorumError(verb, err)
+		return advice.QuorumError(verb, err)
 	}
 	return nil
 }
@@ -249,45 +204,58 @@ func requestContext(kind string) *controllerv1.RequestContext {
 	return &controllerv1.RequestContext{RequestId: id, Cause: &metadatav1.Cause{Principal: "Operator:" + who, RequestKind: kind}}
 }
 
-// hungAfter is added to a request's own timeout. After that, the client tries another broker.
-const hungAfter = 2 * time.Second
+// openCluster returns the cluster that the flags name. The caller closes it.
+func (f *finder) openCluster() (*inspect.Cluster, error) {
+	found, err := f.find()
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := f.clientConfig()
+	if err != nil {
+		return nil, err
+	}
+	cfg.Controllers, cfg.Brokers, cfg.ClientAddresses = found.controllers, found.brokers, slices.Concat(found.brokers, found.tlsBrokers)
+	if cfg.Credentials.Protocol == "SSL" && len(found.tlsBrokers) > 0 {
+		cfg.Brokers = found.tlsBrokers
+	}
+	if found.local {
+		cfg.LocalFixes = f.fetchLocalFixes
+	}
+	return inspect.New(cfg), nil
+}
 
-// kafka calls do with a Kafka admin client, within --timeout.
-func (f *finder) kafka(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
+// readCluster makes one call to the cluster, and prints the warnings of the result.
+func readCluster[T any](f *finder, call func(*inspect.Cluster) (inspect.Result[T], error)) (none T, _ error) {
+	if err := f.checkRunning(); err != nil {
+		return none, err
+	}
+	c, err := f.openCluster()
+	if err != nil {
+		return none, err
+	}
+	defer c.Close()
+	result, err := call(c)
+	f.clusterID = c.ClusterID()
+	for _, warning := range result.Warnings {
+		fmt.Fprintln(f.stderr, "warning:", warning)
+	}
+	return result.Value, err
+}
+
+// withAdmin calls do with a Kafka admin client, within --timeout.
+func (f *finder) withAdmin(cmd *cobra.Command, do func(context.Context, *inspect.Admin) error) error {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	return f.kafkaWith(ctx, do)
+	_, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[any], error) {
+		warnings, err := c.WithAdmin(ctx, do)
+		return inspect.Result[any]{Warnings: warnings}, err
+	})
+	return err
 }
 
-func (f *finder) kafkaWith(ctx context.Context, do func(context.Context, *kadm.Client) error) error {
-	return f.withKafkaClient(ctx, func(cl *kgo.Client) error { return do(ctx, f.admin(cl)) })
-}
-
-// admin returns an admin client. Its requests time out after half of --timeout, which leaves time for a retry.
-func (f *finder) admin(cl *kgo.Client) *kadm.Client {
-	admin := kadm.NewClient(cl)
-	admin.SetTimeoutMillis(int32(max(f.timeout/2, time.Second).Milliseconds()))
-	return admin
-}
-
-// withKafkaClient calls do with a Kafka client, and converts its error to an exit error.
-func (f *finder) withKafkaClient(ctx context.Context, do func(*kgo.Client) error) error {
-	cl, servers, err := f.dialBrokers(ctx)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	err = do(cl)
-	var stop *exit.Error
-	if err == nil || errors.As(err, &stop) {
-		return err
-	}
-	var refused *kerr.Error
-	if errors.As(err, &refused) {
-		return exit.Failed(fixFor(refused), "%s", kafkaError(refused, ""))
-	}
-	return &exit.Error{
-		Code: exit.CodeFailed, Cause: fmt.Sprintf("brokers at %s: %v", strings.Join(servers, ", "), err),
-		Fix: "check the brokers with `skiff broker list`; a listener with TLS or SASL needs a matching --command-config", Err: err,
-	}
+// kafkaReads is like withAdmin, but first lets the brokers catch up with the active controller.
+func (f *finder) kafkaReads(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
+	return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+		return admin.ReadCurrent(ctx, func() error { return do(ctx, admin.Client) })
+	})
 }

@@ -1,18 +1,15 @@
 package command
 
 import (
-	"context"
-	"net"
 	"os"
 	"slices"
 
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -81,39 +78,11 @@ func (f *finder) dialQuorum(controllers []string) (*client.Client, error) {
 	return client.New(client.Config{Controllers: controllers, TLS: store, Dial: f.dial})
 }
 
-// dialBrokers returns a Kafka client and its bootstrap servers.
-func (f *finder) dialBrokers(ctx context.Context) (*kgo.Client, []string, error) {
+// clientConfig returns the settings for package inspect, without addresses.
+func (f *finder) clientConfig() (inspect.Config, error) {
 	credentials, err := f.credentials()
 	if err != nil {
-		return nil, nil, err
+		return inspect.Config{}, err
 	}
-	servers, err := f.brokers(ctx, credentials)
-	if err != nil {
-		return nil, nil, err
-	}
-	cl, err := f.dialServers(credentials, servers)
-	return cl, servers, err
-}
-
-// dialServers returns a Kafka client for the given bootstrap servers. The overrides replace default options.
-func (f *finder) dialServers(credentials *config.Client, servers []string, overrides ...kgo.Opt) (*kgo.Client, error) {
-	options := []kgo.Opt{
-		kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", daemon.Version()),
-		kgo.RetryTimeout(f.timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter),
-	}
-	if credentials.SASL != nil {
-		options = append(options, kgo.SASL(credentials.SASL))
-	}
-	if credentials.BrokerTLS != nil {
-		options = append(options, kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, hungAfter)
-			defer cancel()
-			return credentials.BrokerTLS.Dial(ctx, address)
-		}))
-	}
-	cl, err := kgo.NewClient(append(options, overrides...)...)
-	if err != nil {
-		return nil, exit.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
-	}
-	return cl, nil
+	return inspect.Config{ClusterID: f.clusterID, Credentials: *credentials, Timeout: f.timeout, Version: daemon.Version(), Dial: f.dial}, nil
 }

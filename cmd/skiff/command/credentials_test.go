@@ -23,7 +23,7 @@ func TestCommandsDialInOnePlace(t *testing.T) {
 		switch text := string(data); {
 		case strings.HasSuffix(path, "_test.go"):
 		case ownClient.MatchString(text) != (path == "credentials.go"):
-			t.Errorf("%s: credentials.go must make all clients; use dialQuorum or dialBrokers", path)
+			t.Errorf("%s: credentials.go must make all clients; use dialQuorum or withAdmin", path)
 		case strings.Contains(text, "bootstrap.Options") && !strings.Contains(text, ".quorumTLS()") && !strings.Contains(text, ".initQuorum("):
 			t.Errorf("%s: set bootstrap.Options.TLS from quorumTLS", path)
 		}

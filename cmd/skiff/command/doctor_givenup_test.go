@@ -4,7 +4,10 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -21,16 +24,26 @@ func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
 		c.Crash(long)
 		c.Start(short)
 		c.AwaitISR("orders", 0, short.ID)
-		checkDoctor(t, c, problemNodeDown, "broker 1", "the election of orders-0", "gave up any records from offset 1 on", "1 partitions got their current leader in an unclean")
+		checkDoctor(t, c, inspect.ProblemNodeDown, "broker 1", "the election of orders-0", "gave up any records from offset 1 on", "1 partitions got their current leader in an unclean")
 		if code, list, stderr := purge(t, short.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 		c.Start(long)
 		c.AwaitISR("orders", 0, 1, 2)
-		checkDoctor(t, c, problemGivenUp, "skiff log dump "+long.Dir, "the election of orders-0", "gave up offsets 1 to 1", "broker 1 has kept them")
+		checkDoctor(t, c, inspect.ProblemGivenUp, "skiff log dump "+long.Dir, "the election of orders-0", "gave up offsets 1 to 1", "broker 1 has kept them")
 		if code, list, stderr := purge(t, long.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 		checkDoctor(t, c, "", "")
 	})
+}
+
+func produce(t *testing.T, c *brokerdtest.Cluster, topic string, partition int32, value []byte) {
+	t.Helper()
+	cl := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+	defer cl.Close()
+	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: partition, Value: value}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
 }

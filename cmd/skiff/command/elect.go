@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -93,7 +94,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 	defer c.Close()
 	resp, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
 	if err != nil {
-		return quorumError("elect", err)
+		return advice.QuorumError("elect", err)
 	}
 	if refused := resp.GetError(); refused != nil {
 		return exit.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())

@@ -57,7 +57,7 @@ func (f *finder) nameOutdatedNodes(ctx context.Context, req *controllerv1.Update
 	if !strings.HasPrefix(result.GetError().GetMessage(), "this controller supports ") {
 		return
 	}
-	img, err := f.imageIn(ctx)
+	img, err := f.imageAt(ctx, "")
 	if err != nil {
 		result.Error.Message += "; the other nodes could not be checked: " + err.Error()
 		return

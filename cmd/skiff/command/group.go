@@ -1,7 +1,12 @@
 package command
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/skiffmq/skiff/cmd/inspect"
 )
 
 // groupCommand manages consumer groups over the Kafka protocol.
@@ -14,3 +19,16 @@ func groupCommand() *cobra.Command {
 
 // emptyGroup is the state of a group without members.
 const emptyGroup = "Empty"
+
+// checkEmpty returns an error unless the group exists and has no members.
+func checkEmpty(ctx context.Context, admin *inspect.Admin, name string) error {
+	described, err := admin.DescribeGroups(ctx, name)
+	g := described[name]
+	switch {
+	case err != nil || g.Err != nil:
+		return firstError(err, g.Err)
+	case g.State != emptyGroup:
+		return kerr.NonEmptyGroup
+	}
+	return nil
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
@@ -20,7 +21,7 @@ func (f *finder) groupDelete() *cobra.Command {
 					return err
 				}
 			}
-			return f.withGroupAdmin(cmd, func(ctx context.Context, admin *groupAdmin) error {
+			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 				deleted := []string{}
 				var failed failures
 				table := output.Rows{Head: []string{"deleted"}}
@@ -47,8 +48,8 @@ func (f *finder) groupDelete() *cobra.Command {
 }
 
 // deleteGroup deletes a group. A dry run only checks that the group exists and is empty.
-func deleteGroup(ctx context.Context, admin *groupAdmin, name string, dryRun bool) error {
-	if err := admin.checkEmpty(ctx, name); err != nil || dryRun {
+func deleteGroup(ctx context.Context, admin *inspect.Admin, name string, dryRun bool) error {
+	if err := checkEmpty(ctx, admin, name); err != nil || dryRun {
 		return err
 	}
 	resp, err := admin.DeleteGroup(ctx, name)

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -90,7 +92,7 @@ exist, unless you pass --create.`,
 		if err := to.check(); err != nil {
 			return err
 		}
-		return f.withGroupAdmin(cmd, func(ctx context.Context, admin *groupAdmin) error {
+		return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 			topics, err := admin.ListTopics(ctx)
 			if err != nil {
 				return err
@@ -134,7 +136,7 @@ func parsePartitionSet(words []string, exists func(topic string) bool) (partitio
 			return nil, err
 		}
 		if partition == nil {
-			topic, partition = partitionOf(topic, exists)
+			topic, partition = inspect.PartitionOf(topic, exists)
 		}
 		if partition == nil {
 			named[topic] = nil
@@ -173,9 +175,9 @@ type reset struct {
 }
 
 // resetGroup commits new offsets for an empty group. It returns the old and the new offsets.
-func resetGroup(ctx context.Context, admin *groupAdmin, r reset) ([]movedOffset, error) {
+func resetGroup(ctx context.Context, admin *inspect.Admin, r reset) ([]movedOffset, error) {
 	var committed kadm.OffsetResponses
-	err := admin.checkEmpty(ctx, r.group)
+	err := checkEmpty(ctx, admin, r.group)
 	if err == nil {
 		committed, err = admin.FetchOffsets(ctx, r.group)
 	}
@@ -200,7 +202,7 @@ func resetGroup(ctx context.Context, admin *groupAdmin, r reset) ([]movedOffset,
 	if r.dryRun || len(moved) == 0 {
 		return moved, nil
 	}
-	err = admin.retryDial(ctx, func() error { return admin.CommitAllOffsets(ctx, r.group, targets) })
+	err = admin.RetryDial(ctx, func() error { return admin.CommitAllOffsets(ctx, r.group, targets) })
 	if errors.Is(err, kerr.UnknownMemberID) {
 		err = kerr.NonEmptyGroup // a consumer joined after the check above
 	}
@@ -268,7 +270,7 @@ func (r reset) listError(listed kadm.ListedOffsets) error {
 			if p >= 0 {
 				name = partitionText(topic, p)
 			}
-			return exit.Failed(fixFor(o.Err), "%s: %s", name, kafkaError(o.Err, ""))
+			return exit.Failed(advice.ForError(o.Err), "%s: %s", name, advice.KafkaMessage(o.Err, ""))
 		}
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
@@ -46,7 +47,7 @@ func (d *dump) tail(path string, notes io.Writer) error {
 		what = "may have been acknowledged"
 	}
 	fmt.Fprintf(output.Escape(notes), "%s of %s-%d %s (leader epoch %d, %s)\n",
-		offsetRange(t.First, t.Last), t.Topic, t.ID.Partition, what, t.LeaderEpoch, t.Since.UTC().Format(time.RFC3339))
+		inspect.OffsetRange(t.First, t.Last), t.Topic, t.ID.Partition, what, t.LeaderEpoch, t.Since.UTC().Format(time.RFC3339))
 	d.from = max(d.from, t.First) // the first batch can begin with deleted records
 	_, err = stray.ReadTail(partlog.OSFS{}, path, d.recordBatch)
 	return d.readError(err)

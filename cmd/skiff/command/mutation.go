@@ -6,8 +6,9 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -42,7 +43,7 @@ type itemOutcome struct {
 }
 
 func item(name string, err *controllerv1.Error) itemOutcome {
-	return itemOutcome{Item: name, Done: err == nil, Error: err.GetMessage(), fix: fixForCode(err.GetCode()), code: err.GetCode()}
+	return itemOutcome{Item: name, Done: err == nil, Error: err.GetMessage(), fix: advice.ForCode(err.GetCode()), code: err.GetCode()}
 }
 
 // mutate sends a mutation, or its dry run, and prints the result.
@@ -103,15 +104,15 @@ func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
 
 // send returns the result of a mutation or of its dry run.
 func (f *finder) send(cmd *cobra.Command, what mutation, dryRun bool) (out outcome, err error) {
-	ctx, cancel := f.withTimeout(cmd)
-	defer cancel()
 	if what.sendViaBroker != nil && f.onlyBrokers() {
-		err = f.withKafkaClient(ctx, func(cl *kgo.Client) (err error) {
-			out, err = what.sendViaBroker(ctx, viaBroker{cl}, dryRun)
+		err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) (err error) {
+			out, err = what.sendViaBroker(ctx, viaBroker{admin.Kafka}, dryRun)
 			return err
 		})
 		return out, err
 	}
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
 	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return outcome{}, err
@@ -119,7 +120,7 @@ func (f *finder) send(cmd *cobra.Command, what mutation, dryRun bool) (out outco
 	defer c.Close()
 	out, err = what.send(ctx, c, dryRun)
 	if err != nil {
-		return outcome{}, quorumError(what.verb, err)
+		return outcome{}, advice.QuorumError(what.verb, err)
 	}
 	return out, nil
 }

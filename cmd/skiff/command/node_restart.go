@@ -37,7 +37,7 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, nodes []localcluster.Node
 
 // awaitInSync polls until checkInSync succeeds. On a timeout it returns the last reason that it found.
 func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec) error {
-	ticker := time.NewTicker(pollInterval)
+	ticker := time.NewTicker(nodePoll)
 	defer ticker.Stop()
 	reason := f.checkInSync(ctx, spec)
 	for reason != nil {
@@ -63,7 +63,7 @@ func (f *finder) checkInSync(ctx context.Context, spec localcluster.Spec) error 
 	if !status.Ready {
 		return errors.New(status.NotReadyReason)
 	}
-	img, err := f.imageIn(ctx)
+	img, err := f.imageAt(ctx, "")
 	if err != nil {
 		return err
 	}

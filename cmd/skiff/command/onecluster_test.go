@@ -12,11 +12,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
+
+// slowNodeGrace is the delay that ADR 0078 allows for a silent node.
+const slowNodeGrace = 200 * time.Millisecond
 
 // finderOf returns a finder with the addresses of all nodes of a cluster in a bubble.
 func finderOf(c *quorumtest.Cluster) *finder {
@@ -76,7 +80,7 @@ func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkCause(t, report.Problems, problemWrongCluster, "correct the address")
+		checkCause(t, report.Problems, inspect.ProblemWrongCluster, "correct the address")
 	})
 }
 

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"slices"
 	"testing"
 )
 
@@ -19,20 +18,6 @@ func TestPartitionsAreNamedAsInKafka(t *testing.T) {
 	for _, text := range []string{"orders", "orders-", "-1", "orders-x", "orders--1/x", "orders/4294967296", "a b-1", ""} {
 		if topic, partition, err := parsePartition(text); err == nil {
 			t.Errorf("%q: got %s, %d, want an error", text, topic, partition)
-		}
-	}
-}
-
-// A topic named orders-0 takes precedence over partition 0 of orders.
-func TestATopicGoesBeforeAPartition(t *testing.T) {
-	for _, c := range []struct {
-		exist     []string
-		topic     string
-		partition int32
-	}{{[]string{"orders"}, "orders", 0}, {[]string{"orders", "orders-0"}, "orders-0", -1}, {nil, "orders-0", -1}} {
-		topic, partition := partitionOf("orders-0", func(name string) bool { return slices.Contains(c.exist, name) })
-		if topic != c.topic || (partition == nil) != (c.partition < 0) {
-			t.Errorf("with the topics %v: got %s, %v", c.exist, topic, partition)
 		}
 	}
 }

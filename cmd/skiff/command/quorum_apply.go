@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -114,7 +115,7 @@ func (a *applying) addresses() (list []string, err error) {
 func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
 	for reported := ""; ; {
 		asking, cancel := context.WithTimeout(ctx, nodeTimeout)
-		running, silent, err := classifyNodes(fetchNodeStatuses(asking, a.client.QuorumStatus, a.f.controllers), a.clusterID)
+		running, silent, err := classifyNodes(inspect.FetchNodeStatuses(asking, a.client.QuorumStatus, a.f.controllers), a.clusterID)
 		cancel()
 		if err != nil || running || len(silent) == 0 {
 			return running, err
@@ -131,21 +132,21 @@ func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
 
 // classifyNodes reports whether the nodes have a quorum whose init is complete, and lists those that did not respond.
 // clusterID may be empty.
-func classifyNodes(results []statusResult, clusterID string) (running bool, silent []string, err error) {
+func classifyNodes(results []inspect.NodeResponse, clusterID string) (running bool, silent []string, err error) {
 	interrupted := false
 	for _, r := range results {
-		switch plan := r.status.GetPlan(); {
-		case r.err != nil:
-			silent = append(silent, fmt.Sprintf("%s (%s)", r.address, client.Reason(r.err)))
-		case r.status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED, plan.GetJoin() != nil:
+		switch plan := r.Status.GetPlan(); {
+		case r.Err != nil:
+			silent = append(silent, fmt.Sprintf("%s (%s)", r.Address, client.Reason(r.Err)))
+		case r.Status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED, plan.GetJoin() != nil:
 			if clusterID != "" && clusterID != plan.GetClusterId() {
 				return false, nil, &exit.Error{Code: exit.CodeRefused, Fix: "correct the addresses; nothing was changed",
-					Cause: fmt.Sprintf("%s belongs to cluster %s, not to cluster %s", r.address, plan.GetClusterId(), clusterID)}
+					Cause: fmt.Sprintf("%s belongs to cluster %s, not to cluster %s", r.Address, plan.GetClusterId(), clusterID)}
 			}
 			running, clusterID = true, plan.GetClusterId()
 		case plan.GetSnapshot() != nil:
 			return false, nil, &exit.Error{Code: exit.CodeRefused, Fix: "repeat the interrupted command; nothing was changed",
-				Cause: r.address + " has an unfinished restore or recovery"}
+				Cause: r.Address + " has an unfinished restore or recovery"}
 		case plan != nil:
 			interrupted = true
 		}
@@ -299,4 +300,14 @@ func (a *applying) print(cmd *cobra.Command) error {
 		table.Add(action.Action, action.NodeID, action.Address)
 	}
 	return output.Print(cmd.OutOrStdout(), a.f.format, a.actions, table)
+}
+
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }

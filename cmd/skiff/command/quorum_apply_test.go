@@ -5,26 +5,27 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 func TestApplyInitialisesOnlyWhenNoNodeCanHaveTheMetadata(t *testing.T) {
 	const formatted = quorumv1.NodeState_NODE_STATE_FORMATTED
-	nodes := map[string]statusResult{
-		"empty":     {status: &quorumv1.StatusResponse{}},
-		"down":      {err: errors.New("connection refused")},
-		"member":    {status: &quorumv1.StatusResponse{State: formatted, Plan: &quorumv1.Plan{ClusterId: "X"}}},
-		"foreign":   {status: &quorumv1.StatusResponse{State: formatted, Plan: &quorumv1.Plan{ClusterId: "Y"}}},
-		"prepared":  {status: &quorumv1.StatusResponse{Plan: &quorumv1.Plan{ClusterId: "X"}}},
-		"joining":   {status: &quorumv1.StatusResponse{Plan: &quorumv1.Plan{ClusterId: "X", Join: &quorumv1.PlanJoin{}}}},
-		"restoring": {status: &quorumv1.StatusResponse{Plan: &quorumv1.Plan{Snapshot: &quorumv1.PlanSnapshot{}}}},
+	nodes := map[string]inspect.NodeResponse{
+		"empty":     {Status: &quorumv1.StatusResponse{}},
+		"down":      {Err: errors.New("connection refused")},
+		"member":    {Status: &quorumv1.StatusResponse{State: formatted, Plan: &quorumv1.Plan{ClusterId: "X"}}},
+		"foreign":   {Status: &quorumv1.StatusResponse{State: formatted, Plan: &quorumv1.Plan{ClusterId: "Y"}}},
+		"prepared":  {Status: &quorumv1.StatusResponse{Plan: &quorumv1.Plan{ClusterId: "X"}}},
+		"joining":   {Status: &quorumv1.StatusResponse{Plan: &quorumv1.Plan{ClusterId: "X", Join: &quorumv1.PlanJoin{}}}},
+		"restoring": {Status: &quorumv1.StatusResponse{Plan: &quorumv1.Plan{Snapshot: &quorumv1.PlanSnapshot{}}}},
 	}
 	for list, want := range map[string]string{
 		"empty empty": "init", "member prepared": "init", "empty down": "wait", "empty down member": "change",
 		"empty joining": "change", "member foreign": "refuse", "empty restoring": "refuse",
 	} {
-		var results []statusResult
+		var results []inspect.NodeResponse
 		for name := range strings.FieldsSeq(list) {
 			results = append(results, nodes[name])
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -199,7 +200,7 @@ func reportedEnds(list []replicaReport) string {
 func listAwaiting(ctx context.Context, c *client.Client) (awaitingStatus, *controllerv1.ListAwaitingResponse, error) {
 	resp, err := c.ListAwaiting(ctx, &controllerv1.ListAwaitingRequest{})
 	if err != nil {
-		return awaitingStatus{}, nil, quorumError("awaiting", err)
+		return awaitingStatus{}, nil, advice.QuorumError("awaiting", err)
 	}
 	s, err := awaitingOf(resp)
 	return s, resp, err

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -149,44 +150,22 @@ func (q *quorumChange) exitError(err error) *exit.Error {
 	return stop
 }
 
-// voterSet summarises the voters at one moment.
-type voterSet struct {
-	Voters  []int32 `json:"voters"`
-	Healthy []int32 `json:"healthy"`
-	// Margin is the number of healthy voters that can fail before the quorum stops.
-	Margin int32 `json:"margin"`
-}
-
-func voterSetOf(s *quorumv1.Membership) voterSet {
-	set := voterSet{Margin: s.GetMargin()}
-	for _, m := range s.GetMembers() {
-		if m.GetRole() != quorumv1.MemberRole_MEMBER_ROLE_VOTER {
-			continue
-		}
-		set.Voters = append(set.Voters, m.GetNodeId())
-		if m.GetHealthy() {
-			set.Healthy = append(set.Healthy, m.GetNodeId())
-		}
-	}
-	return set
-}
-
 // voterChangeResult is what add, replace and remove print.
 type voterChangeResult struct {
 	NodeID int32 `json:"node_id"`
 	// Directory is empty for a removal.
-	Directory string   `json:"directory_id"`
-	Changed   bool     `json:"changed"`
-	Before    voterSet `json:"before"`
-	After     voterSet `json:"after"`
+	Directory string           `json:"directory_id"`
+	Changed   bool             `json:"changed"`
+	Before    inspect.VoterSet `json:"before"`
+	After     inspect.VoterSet `json:"after"`
 	// Steps is set for a dry run.
 	Steps []string `json:"steps,omitempty"`
 }
 
 func (q *quorumChange) print(w io.Writer) error {
 	value := voterChangeResult{
-		NodeID: q.req.GetNodeId(), Directory: directoryText(q.resp.GetDirectoryId()), Changed: q.resp.GetChanged() && !q.req.GetDryRun(),
-		Before: voterSetOf(q.resp.GetNow()), After: voterSetOf(q.resp.GetAfter()),
+		NodeID: q.req.GetNodeId(), Directory: inspect.DirectoryText(q.resp.GetDirectoryId()), Changed: q.resp.GetChanged() && !q.req.GetDryRun(),
+		Before: inspect.VoterSetOf(q.resp.GetNow()), After: inspect.VoterSetOf(q.resp.GetAfter()),
 	}
 	if q.req.GetDryRun() {
 		value.Steps = slices.Clone(q.resp.GetSteps())
@@ -214,7 +193,7 @@ func (q *quorumChange) warn() {
 
 // warnIfNotRepaired prints a warning if the request has changed nothing, and names a voter that is not healthy.
 func (q *quorumChange) warnIfNotRepaired() {
-	id, now := q.req.GetNodeId(), voterSetOf(q.resp.GetNow())
+	id, now := q.req.GetNodeId(), inspect.VoterSetOf(q.resp.GetNow())
 	if !q.needed() && slices.Contains(now.Voters, id) && !slices.Contains(now.Healthy, id) {
 		fmt.Fprintf(q.f.stderr, "warning: node %d is not healthy, and this command has not repaired it: a replacement needs an empty directory; run `skiff doctor`\n", id)
 	}
@@ -234,6 +213,6 @@ func (q *quorumChange) summary() string {
 	case removal:
 		return fmt.Sprintf("node %d was removed; stop it, and remove its address from controller.quorum.bootstrap.servers", id)
 	default:
-		return fmt.Sprintf("node %d votes with directory %s", id, directoryText(q.resp.GetDirectoryId()))
+		return fmt.Sprintf("node %d votes with directory %s", id, inspect.DirectoryText(q.resp.GetDirectoryId()))
 	}
 }

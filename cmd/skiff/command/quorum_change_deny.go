@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -71,7 +72,7 @@ func (f *finder) adviseDenials(ctx context.Context, w io.Writer, former []int32,
 	if c, err := f.dialQuorum([]string{voters[0].Address}); err == nil {
 		defer c.Close()
 		status, _ := c.QuorumStatus(ctx, voters[0].Address) // without it, the command names a file
-		cluster = clusterOf(nodeNames(status))
+		cluster = clusterOf(inspect.NodeNames(status))
 	}
 	for _, id := range former {
 		printDenyCommand(w, id, access.DenyCommand(cluster, id, slices.ContainsFunc(voters, func(v bootstrap.Voter) bool { return v.NodeID == id })))

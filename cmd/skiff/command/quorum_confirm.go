@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -42,7 +43,7 @@ Partitions that are waiting for brokers continue to wait.`,
 			}
 			resp, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: listed.GetLineage(), ValidateOnly: dryRun})
 			if err != nil {
-				return quorumError("confirm", err)
+				return advice.QuorumError("confirm", err)
 			}
 			if refused := resp.GetError(); refused != nil {
 				return exit.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())

@@ -54,14 +54,14 @@ const askBrokerTimeout = 4 * time.Second
 
 // askBroker implements bootstrap.AskBroker. It tries each listener that has the protocol of the credentials.
 func (f *finder) askBroker(ctx context.Context, clusterID string, b *fsm.Broker) (int32, error) {
-	credentials, err := f.credentials()
+	cfg, err := f.clientConfig()
 	if err != nil {
 		return -1, err
 	}
 	ask := func(address string) (int32, error) {
 		ctx, cancel := context.WithTimeout(ctx, askBrokerTimeout)
 		defer cancel()
-		cl, err := f.dialServers(credentials, []string{address}, kgo.RequestTimeoutOverhead(askBrokerTimeout))
+		cl, err := cfg.DialBrokers([]string{address}, kgo.RequestTimeoutOverhead(askBrokerTimeout))
 		if err != nil {
 			return -1, err
 		}
@@ -70,7 +70,7 @@ func (f *finder) askBroker(ctx context.Context, clusterID string, b *fsm.Broker)
 	}
 	err = errors.New("no listener has the security.protocol of --command-config")
 	for _, l := range b.Listeners {
-		if l.SecurityProtocol != credentials.ProtocolID() {
+		if l.SecurityProtocol != cfg.Credentials.ProtocolID() {
 			continue
 		}
 		var controller int32

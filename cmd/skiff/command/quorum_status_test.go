@@ -1,35 +1,35 @@
 package command
 
 import (
-	"errors"
-	"strings"
-	"syscall"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/output"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// An unreachable node gets its id from the other nodes' voter lists, or "?" if it is not listed.
-func TestDeadNodeHasItsID(t *testing.T) {
-	s := quorumStatus{ActiveID: -1}
-	s.add(statusResult{address: "a:9093", status: &quorumv1.StatusResponse{NodeId: 101, Active: true, Ready: true, RaftState: "Leader"}})
-	s.add(statusResult{address: "b:9093", err: syscall.ECONNREFUSED})
-	s.add(statusResult{address: "c:9093", err: errors.New("context deadline exceeded")})
-	s.add(statusResult{address: "d:9093", err: errors.New("no such host")})
-	s.identify(map[string]int32{"a:9093": 101, "b:9093": 102, "c:9093": 103})
-	var ids, states []string
-	for _, n := range s.Nodes {
-		ids, states = append(ids, n.idText()), append(states, n.State)
+func TestStatusShowsAnUnknownIDAsAQuestionMark(t *testing.T) {
+	table := quorumTable(inspect.Quorum{ActiveID: -1, Nodes: []inspect.Node{{ID: -1, Address: "d:9093", State: "unreachable", LeaderID: -1}}})
+	if row := table.Lines[0]; row[0] != "?" || slices.Contains(row, "-1") {
+		t.Errorf("row %q", row)
 	}
-	if got := strings.Join(ids, " "); got != "101 102 103 ?" {
-		t.Errorf("ids %s", got)
-	}
-	if got := strings.Join(states, " "); got != "Leader dead unreachable unreachable" {
-		t.Errorf("states %s", got)
-	}
-	var out strings.Builder
-	if err := output.Print(&out, output.Table, s, s.table()); err != nil || strings.Contains(out.String(), "-1") {
-		t.Errorf("%v\n%s", err, out.String())
-	}
+}
+
+func TestStatusNamesAChangedAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		time.Sleep(25 * time.Second)
+		for _, n := range c.Nodes {
+			c.Crash(n)
+			c.Move(n)
+		}
+		for _, n := range c.Nodes {
+			c.Start(n)
+		}
+		time.Sleep(25 * time.Second)
+		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "`skiff quorum set-address 101@c1:9094`")
+	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -25,7 +26,7 @@ func awaitActive(ctx context.Context, c *client.Client, controllers []string) in
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		if status := fetchQuorumStatus(ctx, c, controllers); status.ActiveID >= 0 {
+		if status := inspect.FetchQuorum(ctx, c, controllers); status.ActiveID >= 0 {
 			return status.ActiveID
 		}
 		select {
@@ -65,8 +66,8 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 		return transferResult{}, err
 	}
 	defer c.Close()
-	status := fetchQuorumStatus(ctx, c, controllers)
-	at := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.State == "Leader" })
+	status := inspect.FetchQuorum(ctx, c, controllers)
+	at := slices.IndexFunc(status.Nodes, func(n inspect.Node) bool { return n.State == "Leader" })
 	if at < 0 {
 		return transferResult{}, exit.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
 	}

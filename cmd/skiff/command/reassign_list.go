@@ -1,11 +1,11 @@
 package command
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
@@ -28,17 +28,13 @@ func (f *finder) reassignList() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			img, err := f.publicImageIn(ctx)
+			facts, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[explain.Facts], error) { return c.FencingFacts(ctx, f.asOf) })
 			if err != nil {
 				return err
 			}
-			facts := explain.Facts{Image: img}
-			if facts.Fencings, err = f.fencings(ctx, img, fencedBrokers(img)); err != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot read the reasons for fenced brokers: %v\n", err)
-			}
 			list := []movingPartition{}
 			table := output.Rows{Head: []string{"topic", "partition", "leader", "replicas", "isr", "adding", "removing", "waits for"}}
-			for topic := range img.Topics() {
+			for topic := range facts.Image.Topics() {
 				for i, p := range topic.Partitions() {
 					if len(p.Adding)+len(p.Removing) == 0 {
 						continue

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -30,7 +31,7 @@ func Main(args []string, stdout, stderr io.Writer) int {
 	root.SetErr(output.Escape(stderr))
 	cmd, err := root.ExecuteContextC(context.Background())
 	if cmd.Flag("command-config") != nil {
-		err = withCredentialsFix(err)
+		err = advice.WithCredentialsFix(err)
 	}
 	return config.Report(stderr, "skiff", err)
 }

@@ -3,7 +3,6 @@ package command
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -234,31 +232,6 @@ func TestUnreachableClusterFailsWithOne(t *testing.T) {
 		code, _, stderr := skiff(t, args...)
 		if code != exit.CodeFailed || !strings.Contains(stderr, "127.0.0.1:1") || strings.Count(stderr, "\n") != 2 {
 			t.Errorf("%q: exit %d: %q", args, code, stderr)
-		}
-	}
-}
-
-// The broker's message replaces the generic description of the error code.
-func TestRefusalsNameTheirCodeOnceAndANextStep(t *testing.T) {
-	for _, c := range []struct {
-		err     error
-		message string
-		want    string
-		fix     string
-	}{
-		{kerr.UnknownTopicOrPartition, `there is no topic "x"`, `UNKNOWN_TOPIC_OR_PARTITION: there is no topic "x"`, "skiff topic list"},
-		{kerr.UnknownTopicOrPartition, "", "UNKNOWN_TOPIC_OR_PARTITION: This server does not host this topic-partition.", "skiff topic list"},
-		{kerr.PolicyViolation, "POLICY_VIOLATION: confirm first", "POLICY_VIOLATION: confirm first", ""},
-		{kerr.RequestTimedOut, "ERROR_CODE_REQUEST_TIMED_OUT: no active controller was found", "REQUEST_TIMED_OUT: no active controller was found", "skiff quorum status"},
-		{kerr.NonEmptyGroup, "", "NON_EMPTY_GROUP: The group is not empty.", "wait for the session timeout"},
-		{errors.New("it broke"), "badly", "it broke: badly", ""},
-		{errors.New("it broke"), "", "it broke", ""},
-	} {
-		if got := kafkaError(c.err, c.message); got != c.want {
-			t.Errorf("%v %q: %q, want %q", c.err, c.message, got, c.want)
-		}
-		if fix := fixFor(c.err); (c.fix == "") != (fix == "") || !strings.Contains(fix, c.fix) {
-			t.Errorf("%v: fix %q, want one with %q", c.err, fix, c.fix)
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -29,10 +31,8 @@ func (f *finder) mutateSecurity(cmd *cobra.Command, dryRun bool, verb string, se
 	if dryRun || !f.onlyBrokers() {
 		return f.mutate(cmd, dryRun, mutation{verb: verb, send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) { return send(ctx, c) }})
 	}
-	ctx, cancel := f.withTimeout(cmd)
-	defer cancel()
-	return f.withKafkaClient(ctx, func(cl *kgo.Client) error {
-		out, err := send(ctx, viaBroker{cl})
+	return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+		out, err := send(ctx, viaBroker{admin.Kafka})
 		if err != nil {
 			return err
 		}
@@ -45,14 +45,11 @@ func (r query[Q, A]) runAnywhere(f *finder, cmd *cobra.Command, req Q, ask func(
 	if f.asOf != "" || !f.onlyBrokers() {
 		return r.run(f, cmd, req)
 	}
-	ctx, cancel := f.withTimeout(cmd)
-	defer cancel()
-	err = f.withKafkaClient(ctx, func(cl *kgo.Client) error {
-		behind := f.awaitBrokers(ctx, cl)
-		if resp, err = ask(viaBroker{cl}, ctx, req); err == nil && behind != nil {
-			cmd.PrintErrln("warning: the result may be stale:", behind)
-		}
-		return err
+	err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+		return admin.ReadCurrent(ctx, func() error {
+			resp, err = ask(viaBroker{admin.Kafka}, ctx, req)
+			return err
+		})
 	})
 	return resp, err
 }
@@ -69,7 +66,7 @@ func itemError(code int16, message *string) *controllerv1.Error {
 	if message != nil {
 		text = *message
 	}
-	return &controllerv1.Error{Code: controllerv1.ErrorCode(code), Message: kafkaError(kerr.ErrorForCode(code), text)}
+	return &controllerv1.Error{Code: controllerv1.ErrorCode(code), Message: advice.KafkaMessage(kerr.ErrorForCode(code), text)}
 }
 
 func (b viaBroker) CreateAcls(ctx context.Context, in *controllerv1.CreateAclsRequest) (*controllerv1.CreateAclsResponse, error) {

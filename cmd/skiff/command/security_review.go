@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -55,7 +57,7 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 					return err
 				}
 			}
-			return withFix(f.mutate(cmd, false, mutation{verb: "reset", send: found.remove}), "repeat the command to remove the rest")
+			return advice.WithFix(f.mutate(cmd, false, mutation{verb: "reset", send: found.remove}), "repeat the command to remove the rest")
 		},
 	}
 	cmd.Flags().Var(&before, "before", "select only what already existed at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
@@ -78,10 +80,10 @@ type grants struct {
 func (f *finder) findGrants(cmd *cobra.Command, before moment) (g grants, err error) {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	now, err := f.imageIn(ctx)
+	now, err := f.imageAt(ctx, "")
 	then := now
 	if err == nil && before != "" {
-		then, err = f.imageAsOf(ctx, string(before))
+		then, err = f.imageAt(ctx, string(before))
 	}
 	if err != nil {
 		return g, err
@@ -117,7 +119,7 @@ type reviewedGrant struct {
 func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	history, err := f.history(ctx, &quorumv1.HistoryRequest{Security: true})
+	history, err := f.events(ctx, &quorumv1.HistoryRequest{Security: true})
 	if err != nil {
 		cmd.PrintErrln("warning: the origins are unknown:", err)
 	}
@@ -127,7 +129,7 @@ func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
 	add := func(kind, subject string, item fmt.Stringer) {
 		r := reviewedGrant{Kind: kind, Item: item.String(), Created: "unknown"}
 		if e := origins[[2]string{kind, subject}]; e != nil {
-			r.Created, r.Principal, r.ClientAddress = timeText(e.GetTimeMs()), e.GetCause().GetPrincipal(), e.GetCause().GetClientAddress()
+			r.Created, r.Principal, r.ClientAddress = inspect.TimeText(e.GetTimeMs()), e.GetCause().GetPrincipal(), e.GetCause().GetClientAddress()
 		}
 		list = append(list, r)
 		table.Add(r.Kind, r.Item, r.Created, r.Principal, r.ClientAddress)
@@ -149,13 +151,13 @@ func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
 
 // findOrigins maps the kind and subject of each grant to the event that created it. It omits a credential if changes
 // after that event are missing, because one of them may have replaced the password.
-func findOrigins(history historyResult) map[[2]string]*quorumv1.HistoryEvent {
+func findOrigins(history inspect.Events) map[[2]string]*quorumv1.HistoryEvent {
 	completeFrom := int64(0)
-	for _, gap := range history.gaps {
+	for _, gap := range history.Gaps {
 		completeFrom = max(completeFrom, gap.GetNext())
 	}
 	origins := make(map[[2]string]*quorumv1.HistoryEvent)
-	for _, e := range slices.Backward(history.events) {
+	for _, e := range slices.Backward(history.List) {
 		for _, c := range e.GetChanges() {
 			key := [2]string{c.GetKind(), c.GetSubject()}
 			if c.GetBefore() == "" && origins[key] == nil && (c.GetKind() != "credential" || e.GetMetadataOffset() >= completeFrom) {
@@ -202,4 +204,12 @@ func (g grants) remove(ctx context.Context, c *client.Client, dryRun bool) (outc
 		out.items = append(out.items, removed.items...)
 	}
 	return out, nil
+}
+
+// events returns a part of the history as a quorum node has sent it.
+func (f *finder) events(ctx context.Context, req *quorumv1.HistoryRequest) (inspect.Events, error) {
+	return readCluster(f, func(c *inspect.Cluster) (r inspect.Result[inspect.Events], err error) {
+		r.Value, err = c.Events(ctx, req)
+		return r, err
+	})
 }

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"crypto/x509"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/principal"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -19,17 +19,7 @@ import (
 // controllerNames returns the node names in the active controller's certificate. It returns none if it cannot get them.
 func controllerNames(ctx context.Context, c *client.Client) []principal.Node {
 	status, _ := c.ActiveStatus(ctx)
-	return nodeNames(status)
-}
-
-// nodeNames returns the node names in a quorum node's certificate. status may be nil.
-func nodeNames(status *quorumv1.StatusResponse) []principal.Node {
-	certificate, err := x509.ParseCertificate(status.GetTls().GetCertificate())
-	if err != nil {
-		return nil
-	}
-	nodes, _ := principal.NodesOf(certificate) // the handshake has checked the names
-	return nodes
+	return inspect.NodeNames(status)
 }
 
 // clusterOf returns the cluster in the names of one certificate, or "".
@@ -46,7 +36,7 @@ func (f *finder) warnOfRemovedNodes(cmd *cobra.Command, img *fsm.Image) error {
 		return err
 	}
 	return f.withQuorum(cmd, "review the certificates", func(ctx context.Context, c *client.Client) error {
-		history, err := f.history(ctx, &quorumv1.HistoryRequest{Registrations: true})
+		history, err := f.events(ctx, &quorumv1.HistoryRequest{Registrations: true})
 		if err != nil {
 			cmd.PrintErrln("warning: the removed brokers are unknown:", err)
 		}
@@ -66,13 +56,13 @@ func (f *finder) warnOfRemovedNodes(cmd *cobra.Command, img *fsm.Image) error {
 }
 
 // removedNodes returns the removed quorum nodes, and the brokers of the history that are not registered any more.
-func removedNodes(img *fsm.Image, history historyResult) (nodes []principal.Node) {
+func removedNodes(img *fsm.Image, history inspect.Events) (nodes []principal.Node) {
 	for v := range img.QuorumVoters() {
 		if v.Removed() {
 			nodes = append(nodes, principal.Node{Role: principal.Controller, ID: v.ID})
 		}
 	}
-	for _, e := range history.events {
+	for _, e := range history.List {
 		for _, c := range e.GetChanges() {
 			id, err := strconv.ParseInt(c.GetSubject(), 10, 32)
 			node := principal.Node{Role: principal.Broker, ID: int32(id)}

@@ -186,12 +186,7 @@ func imageOf(path string, progress io.Writer) (*fsm.Image, diffSide, error) {
 }
 
 func (f *finder) liveImage(ctx context.Context) (*fsm.Image, diffSide, error) {
-	c, controllers, err := f.quorum(ctx)
-	if err != nil {
-		return nil, diffSide{}, err
-	}
-	defer c.Close()
-	img, err := f.currentImage(ctx, c, controllers)
+	img, err := f.imageAt(ctx, "")
 	if err != nil {
 		return nil, diffSide{}, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -165,12 +166,12 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 	}
 	statusCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	status := fetchQuorumStatus(statusCtx, c, controllers)
-	best := status.bestSource()
+	status := inspect.FetchQuorum(statusCtx, c, controllers)
+	best := bestSource(status)
 	if best == nil {
 		c.Close()
 		return nil, "", exit.Failed("choose a node with --from, or save from a stopped node's disk with --data-dir",
-			"no quorum node at %s can provide a snapshot: %s", strings.Join(controllers, ", "), status.troubles())
+			"no quorum node at %s can provide a snapshot: %s", strings.Join(controllers, ", "), troubles(status))
 	}
 	if !best.Active {
 		fmt.Fprintf(s.stderr, "warning: no controller is active; saving from node %d, which may lack the latest changes\n", best.ID)
@@ -179,8 +180,8 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 }
 
 // bestSource returns the active controller, or else the node with the newest usable metadata, or nil.
-func (s quorumStatus) bestSource() *nodeStatus {
-	var best *nodeStatus
+func bestSource(s inspect.Quorum) *inspect.Node {
+	var best *inspect.Node
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		if n.Lineage == "" || n.Frozen {
@@ -197,7 +198,7 @@ func (s quorumStatus) bestSource() *nodeStatus {
 }
 
 // troubles lists the problems of all nodes on one line.
-func (s quorumStatus) troubles() string {
+func troubles(s inspect.Quorum) string {
 	var list []string
 	for _, n := range s.Nodes {
 		if n.Trouble != "" {

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -75,7 +76,7 @@ func addPartitions(topic string, count int32) mutation {
 		}
 		out.dryRun = resp.GetRehearsal()
 		if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION {
-			err = withFix(quorumError("add partitions", err), "add the partitions in several smaller steps")
+			err = advice.WithFix(advice.QuorumError("add partitions", err), "add the partitions in several smaller steps")
 		}
 		return out, err
 	}, sendViaBroker: func(ctx context.Context, b viaBroker, validateOnly bool) (out outcome, _ error) {

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -45,7 +45,7 @@ func (f *finder) topicCreate() *cobra.Command {
 			if dryRun {
 				return f.dryRunCreate(cmd, names, partitions, replicas, configs)
 			}
-			return f.kafka(cmd, func(ctx context.Context, admin *kadm.Client) error {
+			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 				results, err := admin.CreateTopics(ctx, partitions, replicas, configs, names...)
 				if err != nil {
 					return err

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -31,7 +31,7 @@ func (f *finder) topicDelete() *cobra.Command {
 					return err
 				}
 			}
-			return f.kafka(cmd, func(ctx context.Context, admin *kadm.Client) error {
+			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 				results, err := admin.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -112,7 +113,7 @@ func (u *undeleting) parseArgs(cmd *cobra.Command, args []string) error {
 func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *client.Client) error {
 	resp, err := c.ListStrays(ctx, &controllerv1.ListStraysRequest{Context: requestContext("ListStrays")})
 	if err != nil {
-		return quorumError("list strays", err)
+		return advice.QuorumError("list strays", err)
 	}
 	list := []strayTopic{}
 	table := output.Rows{Head: []string{"topic", "id", "partitions", "held", "replicas", "bytes", "since"}}
@@ -162,7 +163,7 @@ func (u *undeleting) undelete(ctx context.Context, cmd *cobra.Command, c *client
 	}
 	resp, err := c.UndeleteTopic(ctx, req)
 	if err != nil {
-		return quorumError("undelete", err)
+		return advice.QuorumError("undelete", err)
 	}
 	if refused := resp.GetError(); refused != nil {
 		return exit.Failed("skiff topic undelete --list", "undelete: %s", refused.GetMessage())

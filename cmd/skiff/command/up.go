@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
@@ -102,7 +103,7 @@ func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec, leve
 	defer c.Close()
 	out, err := alterScram(ctx, c, requests, false)
 	if err != nil {
-		return quorumError("create the user admin", err)
+		return advice.QuorumError("create the user admin", err)
 	}
 	return out.failed("create the user admin")
 }

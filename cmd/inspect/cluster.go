@@ -1,0 +1,198 @@
+// Package inspect reads the state of a cluster and diagnoses it. It changes nothing and prints nothing: the caller
+// formats the results. An error that has a next step is an [exit.Error].
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+const (
+	// hungAfter is added to a request's own timeout. After that, the client tries another broker.
+	hungAfter = 2 * time.Second
+	// nodePoll is the time between two status requests to a node.
+	nodePoll = 100 * time.Millisecond
+)
+
+// ErrOnlyBrokers is returned when a call needs the quorum, and there are no addresses of quorum nodes.
+var ErrOnlyBrokers = exit.Usage("pass --controllers too; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS",
+	"this command needs the quorum's addresses, but only brokers were specified")
+
+// Config says how to reach a cluster.
+type Config struct {
+	// Controllers are addresses of quorum nodes. Without them, only the calls to brokers work.
+	Controllers []string
+	// Brokers are the bootstrap servers. Without them, the live brokers come from the quorum.
+	Brokers []string
+	// ClientAddresses are addresses of brokers that this machine is meant to reach, with any protocol.
+	ClientAddresses []string
+	// ClusterID is the cluster to read. If it is empty, the first call that reads the metadata sets it.
+	ClusterID   string
+	Credentials config.Client
+	// Timeout is how long the caller waits for a call. The context enforces it; a step that may hang gets a share of it.
+	Timeout time.Duration
+	// Version is the software version that brokers see.
+	Version string
+	// LocalFixes returns the advice for the nodes of `skiff up`. It may be nil.
+	LocalFixes func(context.Context) LocalFixes
+	// Dial replaces TCP in tests.
+	Dial tlsfiles.DialFunc
+}
+
+// Result is a value with warnings, for example that it may be stale. A call that fails can return warnings too.
+type Result[T any] struct {
+	Value    T
+	Warnings []string
+}
+
+// Cluster holds the clients of one cluster, and no results. It is safe for concurrent use, and reconnects by itself.
+type Cluster struct {
+	cfg Config
+	// quorum is nil if quorumErr says why the quorum cannot be used.
+	quorum    *client.Client
+	quorumErr error
+
+	// mu guards the following, and the setting of the cluster id.
+	mu sync.Mutex
+	// kafka is nil until the first call to a broker. servers are its bootstrap servers.
+	kafka   *kgo.Client
+	servers []string
+}
+
+// New returns a Cluster. It connects on first use.
+func New(cfg Config) *Cluster {
+	c := &Cluster{cfg: cfg}
+	if c.quorum, c.quorumErr = cfg.dialQuorum(cfg.Controllers); c.quorumErr == nil {
+		c.quorum.SetClusterID(cfg.ClusterID)
+	}
+	return c
+}
+
+// Close closes the connections. No call may be running or follow.
+func (c *Cluster) Close() {
+	if c.quorum != nil {
+		c.quorum.Close()
+	}
+	if c.kafka != nil {
+		c.kafka.Close()
+	}
+}
+
+// ClusterID returns the cluster id, or "" if it is not known yet.
+func (c *Cluster) ClusterID() string {
+	if c.quorum == nil {
+		return c.cfg.ClusterID
+	}
+	return c.quorum.ClusterID()
+}
+
+// identify must precede each use of the metadata. It fails if the addresses lead to different clusters. After its
+// first success, the client itself rejects the nodes of other clusters.
+func (c *Cluster) identify(ctx context.Context) error {
+	if c.quorumErr != nil || c.quorum.ClusterID() != "" || len(c.cfg.Controllers) == 1 {
+		return c.quorumErr
+	}
+	id, err := IdentifyCluster(ctx, c.quorum, c.cfg.Controllers)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if id != "" && c.quorum.ClusterID() == "" {
+		c.quorum.SetClusterID(id)
+	}
+	return err
+}
+
+// kafkaClient returns the Kafka client. It replaces the bootstrap servers, because all brokers may have been replaced.
+func (c *Cluster) kafkaClient(servers []string) (_ *kgo.Client, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.kafka == nil {
+		c.kafka, err = c.cfg.DialBrokers(servers)
+	} else if !slices.Equal(servers, c.servers) {
+		err = c.kafka.UpdateSeedBrokers(servers...)
+	}
+	if err == nil {
+		c.servers = servers
+	}
+	return c.kafka, err
+}
+
+// bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials.
+func (c *Cluster) bootstrapServers(ctx context.Context) (Result[[]string], error) {
+	if len(c.cfg.Brokers) > 0 {
+		return Result[[]string]{Value: c.cfg.Brokers}, nil
+	}
+	img, err := c.ImageAt(ctx, "")
+	servers := Result[[]string]{Warnings: img.Warnings}
+	if err != nil {
+		return servers, err
+	}
+	live := false
+	for b := range img.Value.Brokers() {
+		if i := c.cfg.ownListener(b); !b.Fenced && i >= 0 {
+			servers.Value = append(servers.Value, b.Listeners[i].Address())
+		}
+		live = live || !b.Fenced
+	}
+	switch {
+	case !live:
+		err = exit.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(c.cfg.Controllers, ", "))
+	case len(servers.Value) == 0:
+		err = exit.Usage("pass --command-config with the security.protocol of a listener", "no live broker has a %s listener", cmp.Or(c.cfg.Credentials.Protocol, "PLAINTEXT"))
+	}
+	return servers, err
+}
+
+// ownListener returns the index of the broker's first listener with the protocol of the credentials, or -1.
+func (cfg Config) ownListener(b *fsm.Broker) int {
+	return slices.IndexFunc(b.Listeners, func(l fsm.Listener) bool { return l.SecurityProtocol == cfg.Credentials.ProtocolID() })
+}
+
+func (cfg Config) dialQuorum(controllers []string) (*client.Client, error) {
+	if len(controllers) == 0 {
+		return nil, ErrOnlyBrokers
+	}
+	if err := cfg.Credentials.QuorumError; err != nil {
+		return nil, err
+	}
+	return client.New(client.Config{Controllers: controllers, TLS: cfg.Credentials.QuorumTLS, Dial: cfg.Dial})
+}
+
+// DialBrokers returns a new Kafka client for the given bootstrap servers. The overrides replace default options.
+func (cfg Config) DialBrokers(servers []string, overrides ...kgo.Opt) (*kgo.Client, error) {
+	options := []kgo.Opt{
+		kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", cfg.Version),
+		kgo.RetryTimeout(cfg.Timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter),
+	}
+	if cfg.Credentials.SASL != nil {
+		options = append(options, kgo.SASL(cfg.Credentials.SASL))
+	}
+	dial := cfg.Dial
+	if cfg.Credentials.BrokerTLS != nil {
+		dial = cfg.Credentials.BrokerTLS.Dial
+	}
+	if dial != nil {
+		options = append(options, kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, hungAfter)
+			defer cancel()
+			return dial(ctx, address)
+		}))
+	}
+	cl, err := kgo.NewClient(append(options, overrides...)...)
+	if err != nil {
+		return nil, exit.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
+	}
+	return cl, nil
+}

@@ -1,0 +1,195 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// metadataLagMax is how long a broker may have outdated metadata. It normally applies a change within milliseconds.
+const metadataLagMax = 8 * time.Second
+
+// awaitedFix is the way out for partitions that wait for a dead broker after a restore or a recovery.
+const awaitedFix = "partitions have no leader until it returns; if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`"
+
+// addTo appends the state of the brokers and partitions to a report. The problems come in three groups: faults of
+// brokers and links, their effects on partitions, and what does not affect clients yet.
+func (s *brokerSurvey) addTo(r *Report) {
+	causes, partitions := s.causes(), s.countPartitions()
+	var later []*Problem
+	active := 0
+	for _, b := range s.brokers {
+		if !blames(causes, b.ID) {
+			r.Notes = append(r.Notes, b.notes(s.now)...)
+		}
+		later = append(later, b.nearlyFull(s.image), givenUpProblem(b.ID, b.health).of(b.ID), b.clockSkew())
+		if b.Active() && !b.silent && b.localFix == "" {
+			active++
+		}
+	}
+	effects, notes := s.replication(partitions, causes)
+	// An empty result of Concat is nil, which would be null in JSON.
+	r.Problems = append(r.Problems, slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
+	r.Notes = append(r.Notes, slices.Concat(notes, s.uncleanNotes(), s.durabilityNotes(), s.cappedMinISRNotes())...)
+	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader, %d are below min.insync.replicas, %d are under-replicated",
+		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions(), partitions.underMinISR.count, partitions.underReplicated))
+}
+
+// causes returns at most one fault of each broker, and those of the links between the other brokers.
+func (s *brokerSurvey) causes() []*Problem {
+	var list []*Problem
+	for _, b := range s.brokers {
+		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b), b.problem(s.image), s.listenerProblem(b))
+		if p != nil && p.Kind == ProblemNodeDown && b.isAwaited(s.image) {
+			p.Fix += "; " + awaitedFix
+		}
+		list = append(list, p.of(b.ID))
+	}
+	list = byCause(list)
+	return byCause(append(list, s.links(list)...))
+}
+
+// blames reports whether one of the problems is about the broker.
+func blames(problems []*Problem, broker int32) bool {
+	return slices.ContainsFunc(problems, func(p *Problem) bool { return slices.Contains(p.Brokers, broker) })
+}
+
+// leaderless names one partition without a leader, or returns nil.
+func (s *brokerSurvey) leaderless() *Problem {
+	for id := range s.image.Leaderless() {
+		if topic, ok := s.image.Topic(id.Topic); ok {
+			name := fmt.Sprintf("%s-%d", topic.Name(), id.Partition)
+			return newProblem(ProblemNotReady, "run `skiff explain "+name+"`", "partition %s has no leader", name)
+		}
+	}
+	return nil
+}
+
+func (b *probedBroker) name() string { return fmt.Sprint("broker ", b.ID) }
+
+// isAwaited reports whether the broker has a replica of a partition that has had no leader since a restore.
+func (b *probedBroker) isAwaited(img *fsm.Image) bool {
+	for id := range img.Awaiting() {
+		if p, ok := img.Partition(id); ok && slices.Contains(p.Replicas, b.ID) {
+			return true
+		}
+	}
+	return false
+}
+
+func (b *probedBroker) startFix() string {
+	fix := cmp.Or(b.localFix, "start it, and read its log if it exits")
+	if d := firstFull(b.health); d != nil {
+		return fmt.Sprintf("first free space in %s, because a full broker blocks the writes of its partitions; then %s", d.GetPath(), fix)
+	}
+	return fix
+}
+
+// problem returns the most basic fault of the broker itself, or nil.
+func (b *probedBroker) problem(img *fsm.Image) *Problem {
+	if p := b.certificateProblem(); p != nil || b.HeldFenced() {
+		return p
+	}
+	if b.Fenced && b.refusal != "" {
+		return newProblem(ProblemRefused, "correct that and start it again; "+b.explainHint(), "the controller refuses to register %s: %s", b.name(), b.refusal)
+	}
+	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
+		return p
+	}
+	return cmp.Or(b.fullDirectory(img), b.offlineReplicas(img), b.metadataProblem())
+}
+
+func (b *probedBroker) explainHint() string {
+	return fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)
+}
+
+// livenessProblem explains why the active controller gets no heartbeats, or returns nil.
+func (b *probedBroker) livenessProblem() *Problem {
+	const reachFix = "read its log, and check that it can reach the quorum; if all quorum nodes have moved, restart it with their new addresses"
+	switch {
+	case b.health.GetExitError() != "":
+		return newProblem(ProblemNodeDown, "correct that, then "+b.startFix(), "%s has exited: %s", b.name(), b.health.GetExitError())
+	case (b.Fenced || b.silent) && b.localFix == "" && b.isCutFromController():
+		return newProblem(ProblemLink, reachFix, "%s runs, but cannot reach node %d, the active controller; %s", b.name(), b.controller, b.otherNodes())
+	case b.Fenced && b.dialError != nil:
+		return newProblem(ProblemNodeDown, b.startFix()+"; "+b.explainHint(), "%s is fenced and does not answer: %v", b.name(), b.dialError)
+	case b.localFix != "":
+		return newProblem(ProblemNodeDown, b.startFix(), "%s does not answer", b.name())
+	case b.silent && b.dialError != nil:
+		return newProblem(ProblemNodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v", b.name(), heartbeatWait, b.dialError)
+	case b.silent:
+		return newProblem(ProblemNotReady, reachFix, "%s has sent no heartbeat to node %d, the active controller, although its port is open", b.name(), b.controller)
+	case b.Fenced:
+		return newProblem(ProblemNotReady, reachFix+"; "+b.explainHint(),
+			"%s is fenced although its port is open: it is starting, hung or cut off from node %d, the active controller", b.name(), b.controller)
+	}
+	return nil
+}
+
+// isCutFromController reports whether the broker runs, but its reports no longer reach the active controller.
+func (b *probedBroker) isCutFromController() bool {
+	return b.health != nil && b.dialError == nil && !slices.Contains(b.reaches, b.controller)
+}
+
+func (b *probedBroker) otherNodes() string {
+	if len(b.reaches) == 0 {
+		return "it reaches no other quorum node either"
+	}
+	return "it reaches the quorum nodes " + ids(b.reaches)
+}
+
+// metadataProblem finds a broker that sends heartbeats, but does not learn of new topics and leaders.
+func (b *probedBroker) metadataProblem() *Problem {
+	if cause := b.current().GetMetadataError(); cause != "" {
+		return newProblem(ProblemNotReady, "read its log; if its build is older than the cluster's level, upgrade it", "%s cannot use the metadata: %s", b.name(), cause)
+	}
+	if b.metadataLag > metadataLagMax {
+		return newProblem(ProblemNotReady, "check the disk of its metadata log, and read its log", "%s has had outdated metadata for %s", b.name(), seconds(b.metadataLag))
+	}
+	return nil
+}
+
+// clockSkew returns a problem if a running broker has a wrong clock. Retention and the checks of timestamps depend on it.
+func (b *probedBroker) clockSkew() *Problem {
+	if b.Fenced || b.clockAhead.Abs() <= clockSkewMax {
+		return nil
+	}
+	direction := "ahead of"
+	if b.clockAhead < 0 {
+		direction = "behind"
+	}
+	return newProblem(ProblemClock, "synchronise the clocks, for example with NTP",
+		"the clock of %s is %s %s the clock of the active controller", b.name(), b.clockAhead.Abs().Round(100*time.Millisecond), direction)
+}
+
+// notes describes a broker without a problem.
+func (b *probedBroker) notes(now time.Time) []string {
+	if b.HeldFenced() || b.Drained() {
+		hold := "fenced"
+		if b.Drained() {
+			hold = "drained"
+		}
+		return []string{fmt.Sprintf("an operator has %s %s; `skiff broker resume %d` ends that", hold, b.name(), b.ID)}
+	}
+	var notes []string
+	if b.dialError != nil {
+		notes = append(notes, fmt.Sprintf("%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
+	}
+	if listener, expires := b.firstExpiry(); listener != "" {
+		notes = append(notes, expiryNote(b.name(), expires, now)...)
+	}
+	for _, c := range b.current().GetCertificates() {
+		if c.GetReloadError() != "" {
+			return append(notes, fmt.Sprintf("%s cannot load its new certificate files, and would not start again: %s", b.name(), c.GetReloadError()))
+		}
+	}
+	return notes
+}
+
+// seconds rounds a duration for a message.
+func seconds(d time.Duration) time.Duration { return d.Round(time.Second) }
+
+func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

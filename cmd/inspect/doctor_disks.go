@@ -1,0 +1,137 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// nearlyFullShare is the share of a disk that should stay free: 1/16.
+const nearlyFullShare = 16
+
+// brokenDirectory returns a problem for a directory that has failed or hangs. It also uses the last report of a broker
+// that has stopped, because starting it again does not repair the disk.
+func (b *probedBroker) brokenDirectory() *Problem {
+	when := ""
+	if b.current() == nil || b.health.GetExitError() != "" {
+		when = fmt.Sprintf("; that was its last report, %s ago", seconds(b.healthAge))
+	}
+	for _, d := range b.health.GetDirectories() {
+		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
+			return newProblem(ProblemDisk, "check the device and its mount; repair or replace it, then restart the broker",
+				"log directory %s of %s has failed: %s%s", d.GetPath(), b.name(), d.GetError(), when)
+		}
+		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_HUNG {
+			return newProblem(ProblemDisk, fmt.Sprintf("check the device; `skiff broker fence %d` lets the other replicas go on without it; then stop its process", b.ID),
+				"log directory %s of %s hangs: %s%s", d.GetPath(), b.name(), d.GetError(), when)
+		}
+	}
+	return nil
+}
+
+// offlineReplicas finds replicas that cannot serve. For an older broker, only the metadata shows a failed directory.
+func (b *probedBroker) offlineReplicas(img *fsm.Image) *Problem {
+	offline := 0
+	for id := range img.PartitionsOf(b.ID) {
+		if p, ok := img.Partition(id); ok && !b.Online(p.DirectoryOf(b.ID)) {
+			offline++
+		}
+	}
+	if offline > 0 {
+		return newProblem(ProblemDisk, "its log names the directory; free space or replace the disk, then restart the broker",
+			"%s has %d replicas in a failed log directory", b.name(), offline)
+	}
+	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
+		name := fmt.Sprintf("%s-%d", failed[0].GetTopic(), failed[0].GetPartitionId())
+		return newProblem(ProblemDisk, fmt.Sprintf("correct that; its log names any further replicas. If the log is damaged and `skiff explain %s` shows other in-sync replicas, "+
+			"stop %s, move the replica's directory out of log.dirs, and start it: it then copies the log again", name, b.name()),
+			"%s cannot use its replica of %s: %s", b.name(), name, failed[0].GetError())
+	}
+	return nil
+}
+
+func (b *probedBroker) fullDirectory(img *fsm.Image) *Problem {
+	d := firstFull(b.current())
+	if d == nil {
+		return nil
+	}
+	effect := "its partitions refuse writes"
+	if d.GetFreeBytes() < d.GetReserveBytes()/4 {
+		effect += ", and its consumer groups cannot commit or rebalance"
+	}
+	return newProblem(ProblemDisk, freeSpaceFix(img, d)+"; writes resume without a restart. If the other brokers have space, you can also stop this one",
+		"log directory %s of %s is full, so %s: %s", d.GetPath(), b.name(), effect, diskUsage(d))
+}
+
+// firstFull returns a full directory of a report, or nil. h may be nil.
+func firstFull(h *quorumv1.BrokerHealth) *quorumv1.DirectoryHealth {
+	for _, d := range h.GetDirectories() {
+		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
+			return d
+		}
+	}
+	return nil
+}
+
+// nearlyFull returns a problem for a directory that will soon reach its reserve. It also uses the last report of a broker
+// that has stopped.
+func (b *probedBroker) nearlyFull(img *fsm.Image) *Problem {
+	if firstFull(b.current()) != nil && !b.Fenced {
+		return nil
+	}
+	for _, d := range b.health.GetDirectories() {
+		if d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2) && d.GetState() != quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
+			state := "nearly full"
+			if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
+				state = "full"
+			}
+			return newProblem(ProblemDisk, freeSpaceFix(img, d), "log directory %s of %s is %s: %s", d.GetPath(), b.name(), state, diskUsage(d)).of(b.ID)
+		}
+	}
+	return nil
+}
+
+func diskUsage(d *quorumv1.DirectoryHealth) string {
+	text := fmt.Sprintf("%s of %s are free, and writes need more than %s", byteSize(d.GetFreeBytes()), byteSize(d.GetTotalBytes()), byteSize(d.GetReserveBytes()))
+	var topics []string
+	for _, t := range d.GetLargestTopics() {
+		topics = append(topics, fmt.Sprintf("%s (%s)", t.GetTopic(), byteSize(t.GetSizeBytes())))
+	}
+	if len(topics) == 0 {
+		return text
+	}
+	return text + "; the largest topics are " + strings.Join(topics, ", ")
+}
+
+// freeSpaceFix advises deleting records only if that can free enough. It never names an internal topic, because deleting
+// its records would lose committed offsets.
+func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) string {
+	topic, largest := "", int64(0)
+	for _, t := range d.GetLargestTopics() {
+		if !strings.HasPrefix(t.GetTopic(), "__") {
+			topic, largest = cmp.Or(topic, t.GetTopic()), largest+t.GetSizeBytes()
+		}
+	}
+	switch {
+	case d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL && d.GetFreeBytes() > 2*d.GetReserveBytes():
+		return fmt.Sprintf("a write has failed although there is space; check the inodes (`df -i %s`) and the disk quota", d.GetPath())
+	case topic == "" || largest < d.GetReserveBytes()-d.GetFreeBytes():
+		return fmt.Sprintf("enlarge the disk, or find out with `du` what else fills the file system of %s; deleting the largest topics would not be enough", d.GetPath())
+	case !topicconfig.Of(img, nil, topic).Delete:
+		return fmt.Sprintf("enlarge the disk, or delete a topic; retention.ms does not apply to %s, because its cleanup.policy lacks delete", topic)
+	}
+	return fmt.Sprintf("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`", topic)
+}
+
+// byteSize formats a size with a binary unit, such as "1.5 GiB".
+func byteSize(bytes int64) string {
+	size, unit := float64(max(bytes, 0))/1024, 0
+	for ; size >= 1024 && unit < 3; unit++ {
+		size /= 1024
+	}
+	return fmt.Sprintf("%.1f %ciB", size, "KMGT"[unit])
+}

@@ -1,0 +1,57 @@
+package inspect
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+func TestDoctorNamesABrokersDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 1, nil)
+		img := c.Image()
+		b, _ := img.Broker(1)
+		ordersBytes := int64(40 << 30)
+		check := func(state quorumv1.DirectoryState, freeGiB int64, kind ProblemKind, text string) {
+			t.Helper()
+			health := &quorumv1.BrokerHealth{Directories: []*quorumv1.DirectoryHealth{{
+				Path: "/data", State: state, FreeBytes: freeGiB << 30, TotalBytes: 100 << 30, ReserveBytes: 256 << 20,
+				LargestTopics: []*quorumv1.TopicSize{{Topic: "__consumer_offsets", SizeBytes: 50 << 30}, {Topic: "orders", SizeBytes: ordersBytes}},
+			}}}
+			var r Report
+			(&brokerSurvey{image: img, brokers: []*probedBroker{{Broker: b, health: health}}}).addTo(&r)
+			checkCause(t, r.Problems, kind, text)
+		}
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_OK, 7, "", "")
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_OK, 5, ProblemDisk, "/data of broker 1 is nearly full: 5.0 GiB of 100.0 GiB are free")
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, ProblemDisk, "orders (40.0 GiB)\nenlarge the disk, or delete old records with `skiff config set topic orders")
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_HUNG, 50, ProblemDisk, "/data of broker 1 hangs")
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 50, ProblemDisk, "check the inodes (`df -i /data`)")
+
+		c.CreateTopic("orders", 1, 1, map[string]*string{"cleanup.policy": new("compact")})
+		img = c.Image()
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, ProblemDisk, "retention.ms does not apply to orders")
+		ordersBytes = 1 << 20 // deleting the topic would not help
+		check(quorumv1.DirectoryState_DIRECTORY_STATE_FULL, 0, ProblemDisk, "orders (1.0 MiB)\nenlarge the disk, or find out with `du`")
+	})
+}
+
+func TestDoctorWarnsOfADurableTopicOnAnOlderBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 1, nil)
+		notes := func(level int32) string {
+			b := &fsm.Broker{ID: 1, Features: []fsm.Feature{{Name: fsm.FeatureVersion, Max: level}}}
+			return strings.Join((&brokerSurvey{image: c.Image(), brokers: []*probedBroker{{Broker: b}}}).durabilityNotes(), "")
+		}
+		c.CreateTopic("clicks", 1, 1, nil)
+		before := notes(fsm.Level2)
+		c.CreateTopic("payments", 1, 1, map[string]*string{"flush.messages": new("1")})
+		if before != "" || notes(fsm.Level3) != "" || !strings.Contains(notes(fsm.Level2), "topic payments") {
+			t.Errorf("without a durable topic %q, on a new broker %q, on an older one %q", before, notes(fsm.Level3), notes(fsm.Level2))
+		}
+	})
+}

@@ -1,0 +1,61 @@
+package inspect
+
+import (
+	"fmt"
+	"path"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// givenUpProblem describes the first records that a broker reports as given up, or returns nil. h may be nil.
+func givenUpProblem(broker int32, h *quorumv1.BrokerHealth) *Problem {
+	if len(h.GetGivenUp()) == 0 {
+		return nil
+	}
+	r := h.GetGivenUp()[0]
+	purge := "skiff broker purge --data-dir " + path.Dir(path.Dir(r.GetPath())) + " --given-up"
+	what := fmt.Sprintf("they may have been acknowledged, and broker %d has kept them", broker)
+	fix := fmt.Sprintf("print them with `skiff log dump %s`, and produce them again if you need them", r.GetPath())
+	if r.GetLastOffset() < r.GetFirstOffset() {
+		what = "a missing replica may have had more acknowledged records than the new leader"
+		fix = "note the offset; a replica that returns saves such records, and otherwise produce them again from their source"
+	} else if !r.GetKept() {
+		what = fmt.Sprintf("they were committed, but broker %d had lost them when it became the leader", broker)
+		fix = "note the offsets, and produce the records again from their source; flush.messages=1 protects a topic from power failures"
+	}
+	if more := h.GetGivenUpCount() - 1; more > 0 {
+		what += fmt.Sprintf(" (and %d more ranges)", more)
+		fix += fmt.Sprintf("; `%s` lists all ranges", purge)
+	}
+	return newProblem(ProblemGivenUp, fmt.Sprintf("on the machine of broker %d, %s; then end this report with `%s --yes`", broker, fix, purge),
+		"the election of %s-%d in leader epoch %d gave up %s, as found at %s: %s", r.GetTopic(), r.GetPartitionId(), r.GetLeaderEpoch(),
+		OffsetRange(r.GetFirstOffset(), r.GetLastOffset()), time.UnixMilli(r.GetTimeMs()).UTC().Format(time.RFC3339), what)
+}
+
+// OffsetRange describes the offsets of a stray.Tail.
+func OffsetRange(first, last int64) string {
+	if last < first {
+		return fmt.Sprintf("any records from offset %d on", first)
+	}
+	return fmt.Sprintf("offsets %d to %d", first, last)
+}
+
+// uncleanNotes names the partitions whose leader won an unclean election. After a power failure of all replicas, no
+// broker may know that records were lost.
+func (s *brokerSurvey) uncleanNotes() []string {
+	var elected partitionTally
+	for topic := range s.image.Topics() {
+		for n, p := range topic.Partitions() {
+			if p.UncleanEpoch > 0 && p.UncleanEpoch == p.LeaderEpoch && len(p.Replicas) > 1 && !topicconfig.Of(s.image, nil, topic.Name()).Durable {
+				elected = elected.with(topic.Name(), n)
+			}
+		}
+	}
+	if elected.count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d partitions got their current leader in an unclean election, for example after a power failure, and may have lost their newest records then; see `skiff history %s`",
+		elected.count, elected.example)}
+}

@@ -1,0 +1,151 @@
+package inspect
+
+import (
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/principal"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// certificateProblem returns a problem if this command rejects the certificate of the listener that it would use.
+func (b *probedBroker) certificateProblem() *Problem {
+	if len(b.probes) > 0 && !slices.ContainsFunc(b.probes, func(p listenerProbe) bool { return p.own }) {
+		return nil // the credentials are for no listener of this broker
+	}
+	return certificateProblem("this command", b.name(), client.DialFailureOf(b.dialError), fmt.Sprint(b.dialError))
+}
+
+// firstExpiry returns the listener whose certificate expires first, or "".
+func (b *probedBroker) firstExpiry() (listener string, expires time.Time) {
+	add := func(name string, at time.Time) {
+		if at.UnixMilli() > 0 && (listener == "" || at.Before(expires)) {
+			listener, expires = name, at
+		}
+	}
+	for _, c := range b.current().GetCertificates() {
+		add(c.GetListener(), time.UnixMilli(c.GetExpiresMs()))
+	}
+	for _, p := range b.probes {
+		add(p.Name, p.expires)
+	}
+	return listener, expires
+}
+
+// expiredCertificate needs no connection. Open connections hide the expiry until a client or a follower reconnects.
+func (b *probedBroker) expiredCertificate(now time.Time) *Problem {
+	listener, expires := b.firstExpiry()
+	if listener == "" || expires.After(now) {
+		return nil
+	}
+	return newProblem(ProblemCertificate, "check the clocks; then run `skiff pki renew` and install the new files for "+b.name(),
+		"the certificate of %s on listener %s expired at %s", b.name(), listener, expires.UTC().Format(time.RFC3339))
+}
+
+// unusableCertificate returns a problem if its certificate keeps a broker from the quorum, so that it cannot report the cause.
+func (s *brokerSurvey) unusableCertificate(b *probedBroker) *Problem {
+	if !b.Fenced && !b.silent && b.localFix == "" || b.HeldFenced() {
+		return nil
+	}
+	if name := s.deniedName(b); name != "" {
+		return newProblem(ProblemCertificate,
+			fmt.Sprintf("`skiff pki denied` shows why; give the broker a certificate that is not denied, or run `skiff pki allow %s`; if it is gone for good, run `skiff broker unregister %d`", name, b.ID),
+			"the certificate of %s is denied as %s", b.name(), name)
+	}
+	return cmp.Or(s.local.certificateExit(b.name(), b.ID), b.stoppedWithBadCertificate(s.now))
+}
+
+// deniedName returns the name under which the metadata denies the broker's certificate, or "".
+func (s *brokerSurvey) deniedName(b *probedBroker) string {
+	name := principal.Node{Cluster: s.cluster, Role: principal.Broker, ID: b.ID}.String()
+	if d, denied := s.image.Denial(name); denied && d.SuccessorKey == "" {
+		return name
+	}
+	list := access.DenyList(s.image)
+	for _, p := range b.probes {
+		if name, denied := list.Covers(p.holder); denied {
+			return name
+		}
+	}
+	return ""
+}
+
+// stoppedWithBadCertificate returns a problem if the last report of a stopped broker shows that it cannot start again.
+func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Problem {
+	if client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED || b.health.GetExitError() != "" {
+		return nil
+	}
+	for _, c := range b.health.GetCertificates() {
+		trouble := c.GetReloadError()
+		if expires := time.UnixMilli(c.GetExpiresMs()); trouble == "" && c.GetExpiresMs() > 0 && expires.Before(now) {
+			trouble = "the certificate expired at " + expires.UTC().Format(time.RFC3339)
+		}
+		if trouble != "" {
+			return newProblem(ProblemCertificate, "install a valid certificate of the cluster's CA, then "+b.startFix(),
+				"%s is down, and cannot start with the certificate files that it last reported for listener %s: %s", b.name(), c.GetListener(), trouble)
+		}
+	}
+	return nil
+}
+
+// listenerProblem returns a problem if clients cannot use a listener of a running broker.
+//
+// A failed probe alone does not prove that, because administrators often cannot reach the clients' network or do not
+// trust its CA. It counts if the same listener works on other brokers, or if the command was given its address.
+func (s *brokerSurvey) listenerProblem(b *probedBroker) *Problem {
+	if !b.Active() {
+		return nil
+	}
+	for _, p := range b.probes {
+		if p.err == nil || !s.worksElsewhere(p.Name) && (p.rejectsClient() || !s.isClientListener(p.Name)) {
+			continue
+		}
+		return cmp.Or(certificateProblem("this command", b.name(), client.DialFailureOf(p.err), fmt.Sprintf("listener %s at %s: %v", p.Name, p.Address(), p.err)),
+			newProblem(ProblemAddress, fmt.Sprintf("check DNS and the firewall for %s, and advertised.listeners of %s", p.Address(), b.name()),
+				"%s runs, but clients on this machine cannot reach its listener %s at %s: %v", b.name(), p.Name, p.Address(), p.err))
+	}
+	return nil
+}
+
+// worksElsewhere reports whether this machine can use a listener on some brokers. A single broker on this machine does
+// not count: that connection passes no firewall.
+func (s *brokerSurvey) worksElsewhere(listener string) bool {
+	local := ""
+	for _, b := range s.brokers {
+		for _, p := range b.probes {
+			if p.Name != listener || p.err != nil {
+				continue
+			}
+			if !p.local || local != "" && local != p.Address() {
+				return true
+			}
+			local = p.Address()
+		}
+	}
+	return false
+}
+
+// isClientListener reports whether the command was given an address of a listener, or would use it after a bootstrap
+// through another address.
+func (s *brokerSurvey) isClientListener(listener string) bool {
+	return len(s.clientAddresses) > 0 && slices.ContainsFunc(s.brokers, func(b *probedBroker) bool {
+		return slices.ContainsFunc(b.probes, func(p listenerProbe) bool {
+			return p.Name == listener && (p.own || slices.Contains(s.clientAddresses, p.Address()))
+		})
+	})
+}
+
+// NodeNames returns the node names in a quorum node's certificate. status may be nil.
+func NodeNames(status *quorumv1.StatusResponse) []principal.Node {
+	certificate, err := x509.ParseCertificate(status.GetTls().GetCertificate())
+	if err != nil {
+		return nil
+	}
+	nodes, _ := principal.NodesOf(certificate) // the handshake has checked the names
+	return nodes
+}

@@ -1,0 +1,124 @@
+package inspect
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/principal"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/internal/wire"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// Kafka's ids of the security protocols with TLS.
+const protocolSSL, protocolSASLSSL = 1, 3
+
+// listenerProbe is the result of one connection to an advertised listener.
+type listenerProbe struct {
+	fsm.Listener
+	// own is set for the listener that this command's credentials would use.
+	own bool
+	// local is set if the listener is on this machine.
+	local bool
+	err   error
+	// expires is the end of the validity of the listener's certificate. It is zero if that was not seen.
+	expires time.Time
+	// holder is the holder of that certificate, or zero.
+	holder principal.Peer
+}
+
+// rejectsClient reports whether the listener works, but does not accept this command's certificate.
+func (p listenerProbe) rejectsClient() bool {
+	return slices.Contains([]quorumv1.DialFailure{
+		quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA,
+	}, client.DialFailureOf(p.err))
+}
+
+// probeBroker connects to every listener of a broker. dialError is the result for the first one with the protocol of
+// the credentials, or for the first of all.
+func (cfg Config) probeBroker(ctx context.Context, b *fsm.Broker) (probes []listenerProbe, dialError error) {
+	if len(b.Listeners) == 0 {
+		return nil, errors.New("it has no listener")
+	}
+	ctx, cancel := context.WithTimeout(ctx, hungAfter)
+	defer cancel()
+	own := cfg.ownListener(b)
+	probes = make([]listenerProbe, len(b.Listeners))
+	var all sync.WaitGroup
+	for i, l := range b.Listeners {
+		p := &probes[i]
+		p.Listener, p.own = l, i == own
+		all.Go(func() {
+			if p.err = cfg.probeListener(ctx, p); p.err != nil && ctx.Err() != nil {
+				p.err = fmt.Errorf("no response from %s within %s", l.Address(), hungAfter)
+			}
+		})
+	}
+	all.Wait()
+	if first := probes[max(own, 0)]; !first.rejectsClient() {
+		dialError = first.err
+	}
+	return probes, dialError
+}
+
+// probeListener sends ApiVersions, which needs no login. On a TLS listener that the credentials are not meant for, it
+// only checks the broker's certificate.
+func (cfg Config) probeListener(ctx context.Context, p *listenerProbe) error {
+	dial, store := cfg.Dial, cfg.Credentials.BrokerTLS
+	if dial == nil {
+		dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+	}
+	conn, err := dial(ctx, p.Address())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	from, _ := netip.ParseAddrPort(conn.LocalAddr().String()) // invalid on a test network
+	to, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
+	p.local = to.IsValid() && (to.Addr().IsLoopback() || to.Addr() == from.Addr())
+	if p.SecurityProtocol == protocolSSL || p.SecurityProtocol == protocolSASLSSL {
+		if store == nil {
+			return nil
+		}
+		if conn, err = p.handshake(ctx, store, conn); err != nil || !p.own {
+			return err
+		}
+	}
+	_, err = wire.NewConn(conn, wire.Options{ClientID: "skiff-doctor"}).Request(ctx, kmsg.NewPtrApiVersionsRequest())
+	return tlsfiles.Explain(err)
+}
+
+// handshake verifies the listener's certificate. Unless the listener is the command's own, it then closes raw, because
+// the broker would count a missing client certificate as a failed login.
+func (p *listenerProbe) handshake(ctx context.Context, store *tlsfiles.Store, raw net.Conn) (net.Conn, error) {
+	settings := store.ClientConfig(p.Host)
+	verify := settings.VerifyConnection
+	var invalid error
+	settings.VerifyConnection = func(state tls.ConnectionState) error {
+		p.expires, invalid = state.PeerCertificates[0].NotAfter, verify(state)
+		p.holder, _ = store.Holder(state.PeerCertificates[0]) // no denial covers a malformed certificate
+		if !p.own {
+			return raw.Close()
+		}
+		return invalid
+	}
+	conn := tls.Client(raw, settings)
+	err := conn.HandshakeContext(ctx)
+	if !p.own && !p.expires.IsZero() {
+		err = invalid
+	}
+	return conn, tlsfiles.Explain(err)
+}

@@ -1,0 +1,234 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+const (
+	// fetchFailureMax is how long fetches may fail. It is far below replica.lag.time.max.ms, because writes with acks=all
+	// wait all that time for a follower that is still in the ISR.
+	fetchFailureMax = 5 * time.Second
+	// outOfSyncMax is how long a replica may take to rejoin its ISR, for example after a restart.
+	outOfSyncMax = 10 * time.Second
+	// moveStallMax is how long the new replicas of a broker may all come no closer to their leaders.
+	moveStallMax = 30 * time.Second
+)
+
+// links returns one problem for each leader that followers cannot fetch from. It omits the brokers that already have a
+// problem in known, because their fetches fail as a result.
+func (s *brokerSurvey) links(known []*Problem) (list []*Problem) {
+	known = slices.DeleteFunc(slices.Clone(known), func(p *Problem) bool { return p.Kind == ProblemAddress }) // followers may use another listener
+	byLeader := map[int32]*Problem{}
+	for _, b := range s.brokers {
+		for _, f := range b.current().GetFetchFailures() {
+			if milliseconds(f.GetDurationMs()) < fetchFailureMax || blames(known, b.ID) || blames(known, f.GetLeaderId()) {
+				continue
+			}
+			p := b.fetchProblem(f)
+			switch first := byLeader[f.GetLeaderId()]; {
+			case p.Kind == ProblemDisk:
+				list, known = append(list, p.of(b.ID)), append(known, p)
+			case first != nil && first.Kind == p.Kind:
+				first.Brokers = append(first.Brokers, b.ID)
+			default:
+				list, byLeader[f.GetLeaderId()] = append(list, p.of(b.ID, f.GetLeaderId())), p
+			}
+		}
+	}
+	for _, p := range list {
+		if len(p.Brokers) > 2 {
+			p.Cause += "; the fetches of these brokers fail too: " + ids(p.Brokers[2:])
+		}
+	}
+	return list
+}
+
+// fetchProblem describes why the broker cannot copy from one leader.
+func (b *probedBroker) fetchProblem(f *quorumv1.FetchFailure) *Problem {
+	leader, age := fmt.Sprint("broker ", f.GetLeaderId()), seconds(milliseconds(f.GetDurationMs()))
+	detail := fmt.Sprintf("%s (for %s)", cmp.Or(f.GetError(), "timed out"), age)
+	fix := fmt.Sprintf("check DNS and the firewall from %s to %s, and the log of %s", b.name(), f.GetAddress(), leader)
+	if p := certificateProblem(b.name(), leader, f.GetFailure(), fmt.Sprintf("%s cannot connect to %s: %s", b.name(), f.GetAddress(), detail)); p != nil {
+		return p
+	}
+	switch f.GetStep() {
+	case quorumv1.FetchStep_FETCH_STEP_WRITE:
+		return newProblem(ProblemDisk, "check the disks of "+b.name(), "%s has waited %s to write the records that it fetched from %s", b.name(), age, leader)
+	case quorumv1.FetchStep_FETCH_STEP_PARTITION:
+		name := fmt.Sprintf("%s-%d", f.GetTopic(), f.GetPartitionId())
+		return newProblem(ProblemReplication, fmt.Sprintf("read the logs of %s and %s; `skiff explain %s` shows the effect", b.name(), leader, name),
+			"%s cannot copy %s from %s: %s; %d partitions fail", b.name(), name, leader, detail, f.GetPartitions())
+	case quorumv1.FetchStep_FETCH_STEP_REQUEST:
+		if f.GetError() == "" {
+			return newProblem(ProblemLink, fix, "%s has had no response from %s at %s for %s", b.name(), leader, f.GetAddress(), age)
+		}
+		return newProblem(ProblemLink, fix, "%s cannot fetch from %s at %s: %s", b.name(), leader, f.GetAddress(), detail)
+	case quorumv1.FetchStep_FETCH_STEP_CONNECT, quorumv1.FetchStep_FETCH_STEP_UNSPECIFIED:
+	}
+	return newProblem(ProblemLink, fix, "%s cannot connect to %s at %s: %s", b.name(), leader, f.GetAddress(), detail)
+}
+
+// partitionTally counts partitions, and remembers the first.
+type partitionTally struct {
+	count   int
+	example string
+}
+
+func (s partitionTally) with(topic string, partition int32) partitionTally {
+	if s.count++; s.count == 1 {
+		s.example = fmt.Sprintf("%s-%d", topic, partition)
+	}
+	return s
+}
+
+// partitionCounts describes the partitions that have a leader and an incomplete ISR.
+type partitionCounts struct {
+	// underReplicated does not count a partition that lacks only the replicas that a reassignment adds, as in Kafka.
+	underReplicated int
+	underMinISR     partitionTally
+	// missing lists the replicas that are not in the ISR of underMinISR.example.
+	missing []int32
+	// outOfSync and adding have each broker's replicas outside the ISR: the old ones, and those of reassignments.
+	outOfSync, adding map[int32]partitionTally
+}
+
+func (s *brokerSurvey) countPartitions() partitionCounts {
+	c := partitionCounts{outOfSync: map[int32]partitionTally{}, adding: map[int32]partitionTally{}}
+	for topic := range s.image.Topics() {
+		minISR := 0
+		for n, p := range topic.Partitions() {
+			if p.Leader == fsm.NoLeader || len(p.ISR) == len(p.Replicas) {
+				continue
+			}
+			if minISR == 0 {
+				minISR = int(topicconfig.Of(s.image, nil, topic.Name()).MinInSyncReplicas)
+			}
+			c.add(topic.Name(), n, p, minISR)
+		}
+	}
+	return c
+}
+
+func (c *partitionCounts) add(topic string, n int32, p fsm.Partition, minISR int) {
+	missing := slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return slices.Contains(p.ISR, id) })
+	if len(p.ISR) < minISR {
+		if c.underMinISR = c.underMinISR.with(topic, n); c.missing == nil {
+			c.missing = missing
+		}
+	}
+	lacksOld := false
+	for _, id := range missing {
+		if slices.Contains(p.Adding, id) {
+			c.adding[id] = c.adding[id].with(topic, n)
+		} else {
+			c.outOfSync[id], lacksOld = c.outOfSync[id].with(topic, n), true
+		}
+	}
+	if lacksOld {
+		c.underReplicated++
+	}
+}
+
+// replication returns the problems of partitions with an incomplete ISR. A replica that has only just left is a note.
+func (s *brokerSurvey) replication(c partitionCounts, causes []*Problem) (problems []*Problem, notes []string) {
+	if set := c.underMinISR; set.count > 0 {
+		problems = append(problems, newProblem(ProblemReplication, "run `skiff explain "+set.example+"`",
+			"%d partitions are below min.insync.replicas and refuse writes with acks=all; for example, the ISR of %s lacks broker %d",
+			set.count, set.example, c.missing[0]).of(c.missing...))
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.outOfSync)) {
+		if blames(causes, id) {
+			continue
+		}
+		if p := s.outOfSync(id, c.outOfSync[id]); p != nil {
+			problems = append(problems, p.of(id))
+		} else {
+			notes = append(notes, fmt.Sprintf("%d replicas of broker %d are catching up", c.outOfSync[id].count, id))
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.adding)) {
+		problems = append(problems, s.stalledMove(id, c.adding[id]).of(id))
+	}
+	return problems, notes
+}
+
+// outOfSync explains the replicas of a broker without a known fault. Without a report the duration is unknown, and that
+// counts as a problem.
+func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Problem {
+	cause := fmt.Sprintf("%d replicas of broker %d are not in their ISR, for example %s", set.count, id, set.example)
+	switch b := s.broker(id); {
+	case b == nil:
+		return newProblem(ProblemReplication, "start that broker, or move its replicas: `skiff reassign plan`", "%s: the broker is not registered", cause)
+	case b.HeldFenced():
+		return newProblem(ProblemReplication, fmt.Sprintf("run `skiff broker resume %d`", id), "%s: an operator has fenced the broker", cause)
+	case b.current() == nil:
+		return newProblem(ProblemReplication, "wait if it has just started; otherwise read its log", "%s, and the broker has sent no health report", cause)
+	case milliseconds(b.health.GetOutOfSyncMs()) >= outOfSyncMax:
+		return newProblem(ProblemReplication, "wait if it is copying much data; otherwise check its load and the replication throttles; `skiff broker list` shows the progress",
+			"%s: its fetches succeed, but it has not caught up for %s", cause, seconds(milliseconds(b.health.GetOutOfSyncMs())))
+	}
+	return nil
+}
+
+// stalledMove returns a problem if the reassignments to a broker make no progress.
+func (s *brokerSurvey) stalledMove(id int32, set partitionTally) *Problem {
+	cause := fmt.Sprintf("the reassignment of %d partitions to broker %d makes no progress, for example %s", set.count, id, set.example)
+	cancel := "; or return to the old replicas: skiff reassign cancel " + set.example
+	switch b := s.broker(id); {
+	case b == nil || b.Fenced:
+		return newProblem(ProblemReassignment, fmt.Sprintf("see `skiff explain broker %d`", id)+cancel, "%s: that broker is not active", cause)
+	case milliseconds(b.current().GetMoveStalledMs()) >= moveStallMax:
+		return newProblem(ProblemReassignment, "check that the replication throttles exceed the rate of the producers"+cancel,
+			"%s: no new replica has come closer to its leader for %s", cause, seconds(milliseconds(b.health.GetMoveStalledMs())))
+	}
+	return nil
+}
+
+// durabilityNotes names the brokers that ignore flush.messages and flush.ms, if they have a replica that relies on them.
+func (s *brokerSurvey) durabilityNotes() (notes []string) {
+	for _, b := range s.brokers {
+		if slices.ContainsFunc(b.Features, func(f fsm.Feature) bool { return f.Name == fsm.FeatureVersion && f.Max >= fsm.Level3 }) {
+			continue
+		}
+		var checked fsm.UUID
+		for id := range s.image.PartitionsOf(b.ID) {
+			topic, ok := s.image.Topic(id.Topic)
+			if !ok || id.Topic == checked {
+				continue
+			}
+			if checked = id.Topic; topicconfig.Of(s.image, nil, topic.Name()).Durable {
+				notes = append(notes, fmt.Sprintf("%s runs an older build that ignores flush.messages and flush.ms, so a power failure can lose acknowledged records of topic %s; upgrade it",
+					b.name(), topic.Name()))
+				break
+			}
+		}
+	}
+	return notes
+}
+
+// cappedMinISRNotes names the partitions with fewer replicas than min.insync.replicas. The controller refuses such a
+// value for a topic, but the cluster's default or a reassignment can still cause it.
+func (s *brokerSurvey) cappedMinISRNotes() []string {
+	var capped partitionTally
+	for topic := range s.image.Topics() {
+		minISR := int(topicconfig.Of(s.image, nil, topic.Name()).MinInSyncReplicas)
+		for n, p := range topic.Partitions() {
+			if len(p.Replicas) < minISR {
+				capped = capped.with(topic.Name(), n)
+			}
+		}
+	}
+	if capped.count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d partitions have fewer replicas than min.insync.replicas, so acks=all stores fewer copies, for example %s; "+
+		"add replicas with `skiff reassign`, or lower min.insync.replicas of the topic", capped.count, capped.example)}
+}

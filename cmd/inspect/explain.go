@@ -1,0 +1,212 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// storyEvents is the number of recent history events that an explanation considers.
+const storyEvents = 20
+
+// fencingEvents is the number of broker events that are searched for the reason of a fencing.
+const fencingEvents = 5000
+
+// Question names the subject of an explanation: a broker, or else a topic or one of its partitions.
+type Question struct {
+	Broker *int32
+	// Topic can also name a partition as orders-0, unless a topic has that name.
+	Topic     string
+	Partition *int32
+	// Moment is as for [Cluster.ImageAt].
+	Moment string
+	// NewPartitions and NewReplicas are the size with which to validate the creation of a missing topic, or -1.
+	NewPartitions int32
+	NewReplicas   int16
+}
+
+// Explain returns one explanation for a broker, a partition or a missing topic, and one for each partition of a topic.
+func (c *Cluster) Explain(ctx context.Context, q Question) (r Result[[]explain.Explanation], _ error) {
+	img, err := c.ImageAt(ctx, q.Moment)
+	if r.Warnings = img.Warnings; err != nil {
+		return r, err
+	}
+	facts := explain.Facts{Image: img.Value}
+	if q.Broker == nil && q.Partition == nil {
+		q.Topic, q.Partition = PartitionOf(q.Topic, topicIn(facts.Image))
+	}
+	topic, exists := facts.Image.TopicByName(q.Topic)
+	if q.Broker == nil && !exists {
+		e, warnings, err := c.explainMissing(ctx, facts.Image, q)
+		return Result[[]explain.Explanation]{[]explain.Explanation{e}, append(r.Warnings, warnings...)}, err
+	}
+	if q.Moment == "" {
+		if q.Broker != nil || facts.Image.NumLeaderless() > 0 {
+			facts.Live = c.live(ctx, &controllerv1.DiagnoseRequest{BrokerId: q.Broker, Topic: q.Topic})
+		}
+		if facts.Faults, err = c.faults(ctx, facts.Image); err != nil {
+			r.Warnings = append(r.Warnings, "cannot check the brokers: "+client.Reason(err))
+		}
+	}
+	if q.Broker == nil {
+		r.Value, err = c.explainTopic(ctx, facts, topic, q.Partition)
+		return r, err
+	}
+	facts.Fencings, err = c.registrations(ctx, facts.Image, []int32{*q.Broker})
+	r.Value = []explain.Explanation{explain.Broker(facts, *q.Broker)}
+	return r, err
+}
+
+// explainTopic explains one partition, or all of them if partition is nil.
+func (c *Cluster) explainTopic(ctx context.Context, facts explain.Facts, t *fsm.Topic, partition *int32) ([]explain.Explanation, error) {
+	req := upTo(facts.Image, &quorumv1.HistoryRequest{Topic: t.Name(), PartitionId: partition, Newest: storyEvents})
+	history, err := c.Events(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	facts.Events = history.List
+	if facts.Fencings, err = c.fencings(ctx, facts.Image); err != nil {
+		return nil, err
+	}
+	var list []explain.Explanation
+	for n, p := range t.Partitions() {
+		if partition == nil || *partition == n {
+			list = append(list, explain.Partition(facts, t, n, p))
+		}
+	}
+	if len(list) == 0 {
+		return nil, exit.Failed("skiff topic describe "+t.Name(), "topic %s has %d partitions; partition %d does not exist", t.Name(), t.NumPartitions(), *partition)
+	}
+	return list, nil
+}
+
+// FencingFacts returns the metadata as [Cluster.ImageAt] does, and why its brokers are fenced.
+func (c *Cluster) FencingFacts(ctx context.Context, moment string) (Result[explain.Facts], error) {
+	img, err := c.ImageAt(ctx, moment)
+	r := Result[explain.Facts]{explain.Facts{Image: img.Value}, img.Warnings}
+	if err != nil {
+		return r, err
+	}
+	if r.Value.Fencings, err = c.fencings(ctx, img.Value); err != nil {
+		r.Warnings = append(r.Warnings, fmt.Sprint("cannot read the reasons for fenced brokers: ", err))
+	}
+	return r, nil
+}
+
+// fencings returns the registrations of the brokers that are fenced in img.
+func (c *Cluster) fencings(ctx context.Context, img *fsm.Image) ([]*quorumv1.HistoryEvent, error) {
+	var ids []int32
+	for b := range img.Brokers() {
+		if b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return c.registrations(ctx, img, ids)
+}
+
+// registrations returns the registration and fencing events of the brokers, using a single history request.
+func (c *Cluster) registrations(ctx context.Context, img *fsm.Image, ids []int32) ([]*quorumv1.HistoryEvent, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{BrokerIds: ids, Registrations: true, Newest: fencingEvents}))
+	return history.List, err
+}
+
+// upTo limits a history request to the events that the image includes.
+func upTo(img *fsm.Image, req *quorumv1.HistoryRequest) *quorumv1.HistoryRequest {
+	req.Until = &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: img.AppliedOffset()}}
+	return req
+}
+
+// explainMissing shows the history of a topic that does not exist, and whether it could be created now.
+func (c *Cluster) explainMissing(ctx context.Context, img *fsm.Image, q Question) (e explain.Explanation, warnings []string, _ error) {
+	topic := q.Topic
+	if topic == "broker" && q.Partition != nil {
+		return e, nil, exit.Usage(fmt.Sprintf("skiff explain broker %d", *q.Partition), "there is no topic named \"broker\"")
+	}
+	e = explain.Explanation{Subject: topic, State: "does not exist", Because: []string{}, Needs: []string{}}
+	history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{Topic: topic, Newest: storyEvents}))
+	if err != nil {
+		return e, nil, err
+	}
+	e.Story = explain.Topic(history.List, topic)
+	if q.Moment != "" {
+		return e, nil, nil
+	}
+	warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
+		groups, err := admin.ListGroups(ctx)
+		if _, ok := groups[topic]; ok {
+			e.Needs = append(e.Needs, "a consumer group has this name: skiff group describe "+topic)
+		} else if err != nil {
+			e.Needs = append(e.Needs, "could not check for a consumer group with this name, because a broker did not respond: skiff group list")
+		}
+		results, err := admin.ValidateCreateTopics(ctx, q.NewPartitions, q.NewReplicas, nil, topic)
+		if err != nil {
+			return err
+		}
+		for _, a := range results {
+			if a.Err == nil {
+				e.Needs = append(e.Needs, fmt.Sprintf("it can be created with %d partitions and %d replicas: skiff topic create %s", a.NumPartitions, a.ReplicationFactor, topic))
+				continue
+			}
+			e.Because = append(e.Because, fmt.Sprintf("it cannot be created: %s", advice.KafkaMessage(a.Err, a.ErrMessage)))
+		}
+		return nil
+	})
+	return e, warnings, err
+}
+
+// live fetches the details that only the active controller has. It returns nil if there is no such controller or if it
+// is of an older version: an explanation must work then, too.
+func (c *Cluster) live(ctx context.Context, req *controllerv1.DiagnoseRequest) *controllerv1.DiagnoseResponse {
+	ctx, cancel := WithCatchUpTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	resp, err := c.quorum.Diagnose(ctx, req)
+	if err != nil {
+		return nil
+	}
+	return resp
+}
+
+// faults returns what doctor finds wrong with brokers and links. It returns nil if no controller is active.
+func (c *Cluster) faults(ctx context.Context, img *fsm.Image) ([]explain.Fault, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout/3)
+	defer cancel()
+	status := c.inspectQuorum(ctx, c.cfg.Timeout/20)
+	if known := status.reference(); known == nil || !known.Active {
+		return nil, nil
+	}
+	s, err := c.surveyBrokers(ctx, c.quorum, status, img)
+	if err != nil {
+		return nil, err
+	}
+	return s.faults(), nil
+}
+
+// faults converts the causes for package explain.
+func (s *brokerSurvey) faults() (list []explain.Fault) {
+	for _, p := range s.causes() {
+		fault := explain.Fault{Cause: p.Cause, Fix: p.Fix, Broker: p.Brokers[0], Leader: fsm.NoLeader}
+		if len(p.Brokers) == 1 {
+			// The history explains a fenced broker, but has nothing on disks, certificates and links.
+			if b := s.broker(fault.Broker); !b.Fenced || b.health.GetExitError() != "" || !slices.Contains([]ProblemKind{ProblemNodeDown, ProblemNotReady, ProblemRefused}, p.Kind) {
+				list = append(list, fault)
+			}
+			continue
+		}
+		for _, follower := range slices.Delete(slices.Clone(p.Brokers), 1, 2) {
+			fault.Broker, fault.Leader = follower, p.Brokers[1]
+			list = append(list, fault)
+		}
+	}
+	return list
+}

@@ -1,0 +1,76 @@
+package command
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+func explainCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "explain TOPIC[-PARTITION] | broker ID",
+		Short: "Explain the state of a topic, partition or broker, and how to fix it",
+		Long: `Explain why a partition has its current leader and ISR, why a broker is fenced, or why a topic
+cannot be created. The output also shows what must happen for that state to change.
+
+Exits with 10 if the topic, partition or broker is unhealthy.`,
+		Example: "  skiff explain orders-3\n  skiff explain broker 2\n  skiff explain orders --partitions 6 --replication-factor 3\n  skiff explain orders-3 --as-of 15m",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return exit.Usage("specify TOPIC, TOPIC-PARTITION or broker ID", "missing argument")
+			}
+			_, err := historyRequest(args, "", "") // explain accepts the same arguments as history
+			return err
+		},
+	}
+	f := addFinder(cmd)
+	f.asOfFlag(cmd)
+	var q inspect.Question
+	cmd.Flags().Int32Var(&q.NewPartitions, "partitions", -1, "if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
+	cmd.Flags().Int16Var(&q.NewReplicas, "replication-factor", -1, "if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		subject, err := historyRequest(args, "", "")
+		if err != nil {
+			return err
+		}
+		q.Broker, q.Topic, q.Partition, q.Moment = subject.BrokerId, subject.GetTopic(), subject.PartitionId, f.asOf
+		ctx, cancel := f.withTimeout(cmd)
+		defer cancel()
+		list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]explain.Explanation], error) { return c.Explain(ctx, q) })
+		if err != nil {
+			return err
+		}
+		return printExplanations(cmd, f.format, list)
+	}
+	return cmd
+}
+
+// printExplanations prints the list, and returns exit code 10 if any subject is unhealthy.
+func printExplanations(cmd *cobra.Command, format output.Format, list []explain.Explanation) error {
+	var table output.Rows
+	unhealthy := ""
+	for _, e := range list {
+		table.Add(e.Subject, e.State)
+		for _, part := range []struct {
+			name  string
+			lines []string
+		}{{"because", e.Because}, {"needs", e.Needs}, {"history", e.Story}} {
+			for _, line := range part.lines {
+				table.Add("  "+part.name, line)
+			}
+		}
+		if !e.Healthy && unhealthy == "" {
+			unhealthy = e.Subject
+		}
+	}
+	if err := output.Print(cmd.OutOrStdout(), format, list, table); err != nil {
+		return err
+	}
+	if unhealthy != "" {
+		return &exit.Error{Code: exit.CodeUnhealthy, Cause: unhealthy + " is unhealthy"}
+	}
+	return nil
+}
