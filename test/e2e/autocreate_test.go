@@ -8,21 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
 // The quorum's defaults are one partition and one replica.
 func TestTopicDefaultsOfABrokerProcessApplyToAutomaticTopics(t *testing.T) {
 	t.Parallel()
-	cluster, address, starter := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1}), harness.FreeAddress(t), localcluster.NewStarter()
-	t.Cleanup(starter.Close)
+	cluster, address := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1}), harness.FreeAddress(t)
 	args := append(brokerArgs(cluster, "2", t.TempDir()), "--set", "listeners=PLAINTEXT://"+address, "--set", "num.partitions=4", "--set", "default.replication.factor=2")
-	broker := exec.CommandContext(t.Context(), harness.Binary(t), append([]string{"brokerd"}, args...)...)
-	if err := starter.Start(broker); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = broker.Wait() }) // the end of the test kills the process
+	harness.StartProcess(t, exec.Command(harness.Binary(t), append([]string{"brokerd"}, args...)...), "")
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	if err != nil {
 		t.Fatal(err)

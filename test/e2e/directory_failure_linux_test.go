@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -37,13 +36,12 @@ const quickly = 50 * time.Millisecond
 
 // diskBroker is a broker whose second log directory is a disk of its own.
 type diskBroker struct {
-	cmd  *exec.Cmd
+	*harness.Process
 	disk *harness.Disk
 	// dirs are the log directories. The second is on disk.
 	dirs []string
-	// admin is the address of its admin server, and log the path of its log file.
-	admin, log string
-	ended      chan error
+	// admin is the address of its admin server.
+	admin string
 }
 
 // adminAddress finds the admin address in the broker's log.
@@ -53,7 +51,7 @@ var adminAddress = regexp.MustCompile(`brokerd starting: .* admin=(\S+)`)
 func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
 	t.Helper()
 	base := t.TempDir()
-	b := &diskBroker{dirs: []string{filepath.Join(base, "one"), filepath.Join(base, "two")}, log: filepath.Join(base, "log"), ended: make(chan error, 1)}
+	b := &diskBroker{dirs: []string{filepath.Join(base, "one"), filepath.Join(base, "two")}}
 	b.disk = harness.MountDisks(t, base, harness.Ext4, diskBytes, "two")["two"]
 	args := []string{"brokerd",
 		"--set", fmt.Sprintf("node.id=%d", diskID), "--set", "log.dirs=" + strings.Join(b.dirs, ","),
@@ -61,34 +59,15 @@ func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
 		"--set", "broker.session.timeout.ms=3000",
 		"--set", "controller.quorum.bootstrap.servers=" + strings.Join(cluster.Controllers(), ","),
 	}
-	b.cmd = exec.Command(harness.Binary(t), args...)
-	log, err := os.Create(b.log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	b.cmd.Stdout, b.cmd.Stderr = log, log
-	if err := b.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() { b.ended <- b.cmd.Wait() }()
+	b.Process = harness.StartProcess(t, exec.Command(harness.Binary(t), args...), "")
 	t.Cleanup(func() {
-		_ = b.cmd.Process.Kill() // normally it has exited already
-		if said, err := os.ReadFile(b.log); err == nil && t.Failed() {
-			t.Logf("log of the broker with a disk of its own:\n%s", said)
+		if t.Failed() {
+			t.Logf("log of the broker with a disk of its own:\n%s", b.Output())
 		}
 	})
+	b.admin = adminAddress.FindStringSubmatch(b.AwaitLine(t, "brokerd starting: "))[1]
 	harness.Eventually(t, patience, "the broker with a disk of its own is ready", func() error {
-		said, err := os.ReadFile(b.log)
-		if err != nil {
-			return err
-		}
-		found := adminAddress.FindSubmatch(said)
-		if found == nil {
-			return errors.New("it does not run yet")
-		}
-		b.admin = string(found[1])
-		_, err = b.get("/readyz")
+		_, err := b.get("/readyz")
 		return err
 	})
 	return b
@@ -184,16 +163,11 @@ func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string)
 	if text, err := b.get("/metrics"); err != nil || !strings.Contains(text, metric) {
 		t.Errorf("the metrics do not contain %s: %v", metric, err)
 	}
-	if err := b.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := b.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	select {
-	case err := <-b.ended:
-		if err != nil {
-			t.Errorf("a broker that lost one of two directories stopped with %v", err)
-		}
-	case <-time.After(patience):
-		t.Error("the broker does not stop")
+	if code := b.Wait(t); code != 0 {
+		t.Errorf("a broker that lost one of two directories stopped with exit code %d", code)
 	}
 }
 

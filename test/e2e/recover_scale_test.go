@@ -25,21 +25,16 @@ func TestLargeQuorumIsRecovered(t *testing.T) {
 			t.Fatalf("%v, want success and %q", err, want)
 		}
 	}
-	kill := func(q *quorumd) {
-		if err := q.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
-	}
 	file := filepath.Join(harness.NewDir(t), "large.snapshot")
 	writeLarge(t, file)
 	survivor, lost, spare := startQuorumd(t, 101), startQuorumd(t, 102), startQuorumd(t, 103)
 	run("", "snapshot", "restore", file, "--replace", "--voters", fmt.Sprintf("%s,%s", survivor, lost))
 	survivor.awaitReady()
-	kill(lost)
+	lost.Kill()
 	run("reading the metadata of node 101", "quorum", "recover", "--voters", survivor.String(), "--lost", "102")
 
 	startIdleBroker(t, survivor.Address+","+spare.Address)
-	kill(survivor)
+	survivor.Kill()
 	run("reading the metadata of broker 4", "quorum", "recover", "--voters", spare.String(), "--lost", "101")
 	harness.Eventually(t, patience, "the broker serves the last topic", func() error {
 		return exec.Command(harness.Binary(t), "topic", "describe", fmt.Sprintf("topic-%06d", scaleTopics-1), "--controllers", spare.Address).Run()
@@ -50,23 +45,8 @@ func TestLargeQuorumIsRecovered(t *testing.T) {
 func startIdleBroker(t *testing.T, controllers string) {
 	t.Helper()
 	dir := harness.NewDir(t)
-	log, err := os.Create(filepath.Join(dir, "brokerd.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := exec.CommandContext(t.Context(), harness.Binary(t), "brokerd", "--node-id", "4", "--data", filepath.Join(dir, "data"),
+	cmd := exec.Command(harness.Binary(t), "brokerd", "--node-id", "4", "--data", filepath.Join(dir, "data"),
 		"--listeners", "PLAINTEXT://127.0.0.1:0", "--admin", "127.0.0.1:0")
-	cmd.Env, cmd.Stderr = []string{"SKIFF_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=" + controllers}, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { cmd.Wait() }) //nolint:errcheck // the end of the test has killed it
-	harness.Eventually(t, patience, "the broker is ready", func() error {
-		text, err := os.ReadFile(log.Name())
-		if err == nil && !strings.Contains(string(text), "ready for clients") {
-			return fmt.Errorf("its log is:\n%s", text)
-		}
-		return err
-	})
+	cmd.Env = []string{"SKIFF_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=" + controllers}
+	harness.StartProcess(t, cmd, filepath.Join(dir, "brokerd.log")).AwaitLine(t, "ready for clients")
 }

@@ -33,9 +33,7 @@ func TestReplacingANodeOfALargeQuorumIsQuick(t *testing.T) {
 	for i, old := range nodes {
 		other := nodes[(i+1)%len(nodes)]
 		other.awaitReady()
-		if err := old.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
+		old.Kill()
 		nodes[i] = startQuorumd(t, old.ID)
 		if took := run("quorum", "replace", nodes[i].String(), "--controllers", other.Address); took > limit {
 			t.Errorf("replacing node %d took %s, want less than %s", old.ID, took, limit)

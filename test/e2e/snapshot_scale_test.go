@@ -170,7 +170,7 @@ func measureCommand(t *testing.T, node *quorumd, args ...string) {
 	lines := strings.Count(stderr.String(), "\n")
 	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	t.Logf("%-8s %6.1f s (%4.1f s of CPU), %4d MB resident, %2d lines of progress; the node has had at most %4d MB",
-		args[1], took.Seconds(), cpu.Seconds(), resident/1e6, lines, peakResident(t, node.Process.Pid)/1e6)
+		args[1], took.Seconds(), cpu.Seconds(), resident/1e6, lines, peakResident(t, node.PID())/1e6)
 	if took > scaleTime || resident > scaleBytes {
 		t.Errorf("%s took %s and %d bytes", args[1], took, resident)
 	}

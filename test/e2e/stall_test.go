@@ -122,18 +122,8 @@ func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 	calls := "fsync,fdatasync"
 	cmd := exec.Command(strace, "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(pid), "-e", "trace="+calls,
 		"-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds()))
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		cmd.Wait() //nolint:errcheck // it is interrupted, or its process ends
-	}()
-	end = func() {
-		cmd.Process.Signal(os.Interrupt) //nolint:errcheck // it may have ended
-		<-ended
-	}
+	tracer := harness.StartProcess(t, cmd, "")
+	end = func() { tracer.Stop(t, os.Interrupt) }
 	t.Cleanup(end)
 	harness.Eventually(t, patience, "the process is traced", func() error {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))

@@ -9,15 +9,13 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // run holds the state that all tests of a binary share. Main initializes it.
 var run struct {
-	dir      string
-	children *localcluster.Starter
-	build    func() (string, error)
+	dir   string
+	build func() (string, error)
 }
 
 // Main runs the tests of a package and returns their exit code: func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }.
@@ -35,8 +33,7 @@ func Main(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	run.dir, run.children, run.build = dir, localcluster.NewStarter(), sync.OnceValues(build)
-	defer run.children.Close()
+	run.dir, run.build = dir, sync.OnceValues(build)
 	return m.Run()
 }
 

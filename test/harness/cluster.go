@@ -58,15 +58,15 @@ type Cluster struct {
 	ready   localcluster.Ready
 	client  *localcluster.Client
 	admin   config.Client // zero unless the cluster is secure
-	cmd     *exec.Cmd
-	exited  chan struct{} // closed when cmd has ended
-	output  bytes.Buffer  // output of `skiff up`; read it only after exited is closed
+	up      *Process      // the latest `skiff up`
+	log     string        // path of its output
+	stopped bool          // after Stop or CrashAll
 }
 
 // Start starts a cluster and waits until every node is ready.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, options: o, dir: o.Dir, binary: o.Binary}
+	c := &Cluster{t: t, options: o, dir: o.Dir, binary: o.Binary, log: filepath.Join(t.TempDir(), "up.log"), stopped: true}
 	if c.binary == "" {
 		c.binary = Binary(t)
 	}
@@ -118,17 +118,11 @@ func (c *Cluster) Start() {
 	if err := os.RemoveAll(file); err != nil { // a killed `skiff up` leaves its file behind
 		c.t.Fatal(err)
 	}
-	c.output.Reset()
-	c.cmd = exec.Command(c.binary, c.arguments(file)...)
-	c.cmd.Stdout, c.cmd.Stderr = &c.output, &c.output
-	if err := run.children.Start(c.cmd); err != nil {
-		c.t.Fatalf("start skiff up: %v", err)
+	up, err := Spawn(exec.Command(c.binary, c.arguments(file)...), c.log)
+	if err != nil {
+		c.t.Fatal(err)
 	}
-	c.exited = make(chan struct{})
-	go func(cmd *exec.Cmd, exited chan<- struct{}) {
-		_ = cmd.Wait() // its state is read from cmd.ProcessState
-		close(exited)
-	}(c.cmd, c.exited)
+	c.up, c.stopped = up, false
 	c.awaitReady(file)
 }
 
@@ -173,10 +167,8 @@ func count(n int) string {
 func (c *Cluster) awaitReady(file string) {
 	c.t.Helper()
 	Eventually(c.t, readyTimeout+stopTimeout, "the cluster is ready", func() error {
-		select {
-		case <-c.exited:
-			c.t.Fatalf("skiff up exited (%v):\n%s", c.cmd.ProcessState, c.output.String())
-		default:
+		if !c.up.Running() {
+			c.t.Fatalf("skiff up exited with code %d:\n%s", c.up.Wait(c.t), c.Output())
 		}
 		data, err := os.ReadFile(file)
 		if err != nil {
@@ -189,22 +181,20 @@ func (c *Cluster) awaitReady(file string) {
 // Stop stops the cluster cleanly and waits for every process.
 func (c *Cluster) Stop() {
 	c.t.Helper()
-	if c.cmd == nil {
+	if c.stopped {
 		return
 	}
-	if err := c.cmd.Process.Signal(syscall.SIGTERM); err != nil && !c.gone() {
-		c.t.Errorf("stop skiff up: %v", err)
-	}
+	c.stopped = true
+	_ = c.up.Signal(syscall.SIGTERM) // if it has exited, the exit code tells why
 	select {
-	case <-c.exited:
+	case <-c.up.Exited():
 	case <-time.After(stopTimeout):
 		c.t.Errorf("skiff up did not stop within %v; killing it", stopTimeout)
-		c.kill()
+		c.up.Kill()
 	}
-	if !c.cmd.ProcessState.Success() {
-		c.t.Errorf("skiff up exited with %v:\n%s", c.cmd.ProcessState, c.output.String())
+	if code := c.up.Wait(c.t); code != 0 {
+		c.t.Errorf("skiff up exited with code %d:\n%s", code, c.Output())
 	}
-	c.cmd = nil
 }
 
 // CrashAll kills `skiff up`. On Linux that also kills all nodes at once.
@@ -216,8 +206,8 @@ func (c *Cluster) CrashAll() {
 			pids = append(pids, n.PID)
 		}
 	}
-	c.kill()
-	c.cmd = nil
+	c.up.Kill()
+	c.stopped = true
 	Eventually(c.t, stopTimeout, "every process is gone", func() error {
 		for _, pid := range pids {
 			if syscall.Kill(pid, 0) == nil {
@@ -228,41 +218,24 @@ func (c *Cluster) CrashAll() {
 	})
 }
 
-// kill ends `up` by its pid.
-func (c *Cluster) kill() {
-	if err := c.cmd.Process.Kill(); err != nil && !c.gone() {
-		c.t.Errorf("kill skiff up: %v", err)
-	}
-	<-c.exited
-}
-
-func (c *Cluster) gone() bool {
-	select {
-	case <-c.exited:
-		return true
-	default:
-		return false
-	}
-}
-
 // close stops any remaining processes when the test ends.
 func (c *Cluster) close() {
-	if c.cmd == nil {
+	if c.stopped {
 		return
 	}
 	if c.t.Failed() {
-		c.kill()
+		c.up.Kill()
 		if err := removeNetwork(c.dir); err != nil {
 			c.t.Log(err)
 		}
-		c.t.Logf("output of skiff up:\n%s", c.output.String())
+		c.t.Logf("output of skiff up:\n%s", c.Output())
 		return
 	}
 	c.Stop()
 }
 
-// Output returns what `skiff up` has printed. The cluster must be stopped.
-func (c *Cluster) Output() string { return c.output.String() }
+// Output returns what `skiff up` has printed.
+func (c *Cluster) Output() string { return c.up.Output() }
 
 // Dir is the cluster's directory.
 func (c *Cluster) Dir() string { return c.dir }

@@ -1,7 +1,6 @@
 package operations
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// startContainer runs the image's command as a plain process, with a new log file. Node 101 on c1 is the only voter.
+// startContainer runs the image's command as a plain process. Node 101 on c1 is the only voter.
 func (s *site) startContainer(name string, id int32, roles ...string) {
 	s.t.Helper()
 	var listeners, admin []string
@@ -27,32 +26,19 @@ func (s *site) startContainer(name string, id int32, roles ...string) {
 			listeners = append(listeners, "PLAINTEXT://"+s.address(name+role))
 		}
 	}
-	m := &siteMachine{id: id, host: name, data: filepath.Join(s.dir, name), cmd: exec.Command(harness.Binary(s.t), "container"), exited: make(chan struct{})}
-	m.cmd.Env = []string{
+	m := &siteMachine{id: id, host: name, data: filepath.Join(s.dir, name)}
+	cmd := exec.Command(harness.Binary(s.t), "container")
+	cmd.Env = []string{
 		fmt.Sprint("KAFKA_NODE_ID=", id), "KAFKA_PROCESS_ROLES=" + strings.Join(roles, ","), "KAFKA_LOG_DIRS=" + m.data,
 		"KAFKA_LISTENERS=" + strings.Join(listeners, ","), "KAFKA_CONTROLLER_QUORUM_VOTERS=101@" + s.address("c1"), "SKIFF_ADMIN_LISTENERS=" + strings.Join(admin, ","),
 	}
-	log, err := os.Create(filepath.Join(s.dir, "logs", name+".log"))
-	s.must(err)
-	defer log.Close()
-	m.cmd.Stderr = log
-	s.must(s.starter.Start(m.cmd))
 	s.machines[name] = m
-	go func() {
-		_ = m.cmd.Wait() // awaitExit reads the exit code
-		close(m.exited)
-	}()
+	s.launch(name, cmd)
 }
 
 func (s *site) awaitLog(name, text string) {
 	s.t.Helper()
-	harness.Eventually(s.t, patience, name+" logs "+text, func() error {
-		log, err := os.ReadFile(filepath.Join(s.dir, "logs", name+".log"))
-		if !strings.Contains(string(log), text) {
-			return errors.Join(fmt.Errorf("its log is:\n%s", log), err)
-		}
-		return nil
-	})
+	s.machines[name].process.AwaitLine(s.t, text)
 }
 
 func TestContainerDoesNotReplaceALostQuorum(t *testing.T) {

@@ -57,7 +57,7 @@ func TestDoctorFindsAFullDisk(t *testing.T) {
 	o.initQuorum("")
 	awaitCause(t, o, "", "")
 
-	disk := fmt.Sprintf("/proc/%d/root%s", o.machines["c3"].cmd.Process.Pid, data)
+	disk := fmt.Sprintf("/proc/%d/root%s", o.machines["c3"].process.PID(), data)
 	var space syscall.Statfs_t
 	o.must(syscall.Statfs(disk, &space))
 	filler, err := os.Create(filepath.Join(disk, "filler"))

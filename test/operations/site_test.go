@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/test/harness"
@@ -24,9 +23,8 @@ import (
 
 // site is a cluster of separately started processes. Unlike `skiff up`, it can add machines and change addresses.
 type site struct {
-	t       *testing.T
-	dir     string
-	starter *localcluster.Starter
+	t   *testing.T
+	dir string
 	// addresses maps host names, such as "c1", to loopback addresses.
 	addresses map[string]string
 	machines  map[string]*siteMachine
@@ -42,23 +40,16 @@ type siteMachine struct {
 	id           int32
 	host         string
 	data, config string
-	cmd          *exec.Cmd
-	exited       chan struct{} // closed when cmd has ended
+	process      *harness.Process // the latest one
 }
 
 func newSite(t *testing.T) *site {
 	t.Helper()
 	s := &site{
-		t: t, dir: harness.NewDir(t), starter: localcluster.NewStarter(),
+		t: t, dir: harness.NewDir(t),
 		addresses: map[string]string{}, machines: map[string]*siteMachine{}, bootstrap: []string{"c1", "c2", "c3"},
 	}
 	s.must(os.Mkdir(filepath.Join(s.dir, "logs"), 0o700))
-	t.Cleanup(func() {
-		for name := range s.machines {
-			s.signal(name, syscall.SIGKILL)
-		}
-		s.starter.Close()
-	})
 	return s
 }
 
@@ -105,28 +96,13 @@ func (s *site) start(name string) {
 	lines = append(lines, fmt.Sprint("node.id=", m.id), "admin.listeners=127.0.0.1:0",
 		"controller.quorum.bootstrap.servers="+strings.Join(s.addressesOf(s.bootstrap), ","))
 	s.must(os.WriteFile(m.config, []byte(strings.Join(lines, "\n")), 0o600))
-	log, err := os.OpenFile(filepath.Join(s.dir, "logs", name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	s.must(err)
-	defer log.Close()
 	command := s.commands[name]
 	if command == nil {
 		command = []string{harness.Binary(s.t)}
 	}
-	cmd, exited := exec.Command(command[0], slices.Concat(command[1:], []string{program, "--config", m.config})...), make(chan struct{})
-	cmd.Stderr = log
-	s.must(s.starter.Start(cmd))
-	m.cmd, m.exited = cmd, exited
-	go func() {
-		_ = cmd.Wait() // awaitExit reads the exit code
-		close(exited)
-	}()
+	s.launch(name, exec.Command(command[0], slices.Concat(command[1:], []string{program, "--config", m.config})...))
 	harness.Eventually(s.t, patience, name+" starts", func() error {
-		select {
-		case <-exited:
-			return nil
-		default:
-		}
-		if m.id <= 100 {
+		if m.id <= 100 || !m.process.Running() {
 			return nil
 		}
 		_, err := s.status(name)
@@ -134,27 +110,23 @@ func (s *site) start(name string) {
 	})
 }
 
+func (s *site) launch(name string, cmd *exec.Cmd) {
+	s.t.Helper()
+	s.machines[name].process = harness.StartProcess(s.t, cmd, filepath.Join(s.dir, "logs", name+".log"))
+}
+
 // signal ends a machine's process, if it is running.
 func (s *site) signal(name string, sig syscall.Signal) {
 	s.t.Helper()
-	if cmd := s.machines[name].cmd; cmd != nil {
-		if err := cmd.Process.Signal(sig); !errors.Is(err, os.ErrProcessDone) {
-			s.must(err)
-		}
-		s.awaitExit(name)
+	if p := s.machines[name].process; p != nil {
+		p.Stop(s.t, sig)
 	}
 }
 
 // awaitExit returns the exit code of a machine's process.
 func (s *site) awaitExit(name string) int {
 	s.t.Helper()
-	m := s.machines[name]
-	select {
-	case <-m.exited:
-	case <-time.After(patience):
-		s.t.Fatalf("%s did not exit within %s", name, patience)
-	}
-	return m.cmd.ProcessState.ExitCode()
+	return s.machines[name].process.Wait(s.t)
 }
 
 // loseDisk kills a machine's process and deletes its directory.

@@ -33,7 +33,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/internal/freeport"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/internal/pki/pkitest"
@@ -119,8 +118,6 @@ func (l *listenerTest) bearer(audience string) sasl.Mechanism {
 func (l *listenerTest) startBrokers(keysURL string) {
 	template, err := os.ReadFile("testdata/listeners.properties")
 	l.check(err)
-	starter := localcluster.NewStarter()
-	l.Cleanup(starter.Close)
 	for id := int32(1); id <= 2; id++ {
 		dir := harness.NewDir(l)
 		for name, ca := range map[string]*pkitest.CA{"own": l.own, "partner": l.partner} {
@@ -130,22 +127,14 @@ func (l *listenerTest) startBrokers(keysURL string) {
 		}
 		file := filepath.Join(dir, "server.properties")
 		l.check(os.WriteFile(file, []byte(strings.NewReplacer("${DIR}", dir, "${KEYS}", keysURL).Replace(string(template))), 0o600))
-		log, err := os.Create(filepath.Join(dir, "broker.log"))
-		l.check(err)
 		admin, err := freeport.Address()
 		l.check(err)
 		l.admins = append(l.admins, admin)
-		cmd := exec.CommandContext(l.Context(), harness.Binary(l), "brokerd", "--config", file, "--node-id", fmt.Sprint(id), "--data", filepath.Join(dir, "data"),
+		cmd := exec.Command(harness.Binary(l), "brokerd", "--config", file, "--node-id", fmt.Sprint(id), "--data", filepath.Join(dir, "data"),
 			"--controllers", l.quorum.Controllers()[0], "--set", "admin.listeners="+admin, "--set", "log.level=trace")
-		cmd.Stderr, l.logs = log, append(l.logs, log.Name())
-		l.check(errors.Join(starter.Start(cmd), log.Close()))
-		l.Cleanup(func() { _ = cmd.Wait() })
-		harness.Eventually(l, patience, "the broker is ready", func() error {
-			if text, err := os.ReadFile(log.Name()); err != nil || !bytes.Contains(text, []byte("ready for clients")) {
-				return fmt.Errorf("its log is %s", text)
-			}
-			return nil
-		})
+		log := filepath.Join(dir, "broker.log")
+		l.logs = append(l.logs, log)
+		harness.StartProcess(l, cmd, log).AwaitLine(l, "ready for clients")
 	}
 	for _, match := range regexp.MustCompile(`(\w+)://([\d.:]+)`).FindAllStringSubmatch(skiff(l.T, l.quorum, "broker", "describe", "1", "-o", "json"), -1) {
 		l.addresses[match[1]] = match[2]

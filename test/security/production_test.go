@@ -20,9 +20,8 @@ import (
 type productionSetup struct {
 	t         *testing.T
 	dir       string
-	starter   *localcluster.Starter
-	addresses map[string]string      // from the document's host:port to the test's
-	processes map[string]*os.Process // by holder
+	addresses map[string]string           // from the document's host:port to the test's
+	processes map[string]*harness.Process // by holder
 }
 
 func productionBlocks(t *testing.T) (blocks []string) {
@@ -73,18 +72,9 @@ func (p *productionSetup) start(holder pki.Holder, n int, properties, line strin
 		return regexp.MustCompile(`1\b`).ReplaceAllString(setting, fmt.Sprint(n))
 	})
 	saveLines(p.t, filepath.Join(dir, "server.properties"), p.localize(properties))
-	log, err := os.Create(filepath.Join(p.dir, holder.Name+".log"))
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := exec.CommandContext(p.t.Context(), harness.Binary(p.t), strings.Fields(p.localize(line))[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
-	if err := p.starter.Start(cmd); err != nil {
-		p.t.Fatal(err)
-	}
-	p.processes[holder.Name] = cmd.Process
-	p.t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test kills the process
+	cmd := exec.Command(harness.Binary(p.t), strings.Fields(p.localize(line))[1:]...)
+	cmd.Dir = dir
+	p.processes[holder.Name] = harness.StartProcess(p.t, cmd, filepath.Join(p.dir, holder.Name+".log"))
 }
 
 const asAlice = " --command-config alice.properties --bootstrap-server b1.example:9092"
@@ -94,8 +84,7 @@ func startProduction(t *testing.T) *productionSetup {
 	t.Helper()
 	blocks := productionBlocks(t)
 	create, quorum, broker, start, initialise, client := blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
-	p := &productionSetup{t: t, dir: harness.NewDir(t), starter: localcluster.NewStarter(), addresses: map[string]string{}, processes: map[string]*os.Process{}}
-	t.Cleanup(p.starter.Close)
+	p := &productionSetup{t: t, dir: harness.NewDir(t), addresses: map[string]string{}, processes: map[string]*harness.Process{}}
 	if err := p.shell(create); err != nil {
 		t.Fatal(err)
 	}

@@ -79,7 +79,7 @@ func (s scene) advertise(address string) func() {
 
 // startTwin starts a copy of the node's configuration on "another machine": other ports and an empty disk.
 func (s scene) startTwin() func() {
-	twin := s.newService(s.node.starter, s.node.name+"-twin", s.node.id, s.node.broker)
+	twin := s.newService(s.node.name+"-twin", s.node.id, s.node.broker)
 	s.writeConfig(twin)
 	twin.restart()
 	return func() {

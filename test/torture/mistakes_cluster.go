@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
 )
@@ -39,11 +38,9 @@ func startOperatedCluster(t testing.TB) *operatedCluster {
 	} else {
 		c.disks = harness.MountDisks(t, c.dir, harness.Ext4, operatedDiskBytes, nodeNames(3, 3)...)
 	}
-	starter := localcluster.NewStarter()
-	t.Cleanup(starter.Close)
 	for i := 1; i <= 3; i++ {
-		c.voters = append(c.voters, c.newService(starter, fmt.Sprintf("c%d", i), 100+i, false))
-		c.brokers = append(c.brokers, c.newService(starter, fmt.Sprintf("b%d", i), i, true))
+		c.voters = append(c.voters, c.newService(fmt.Sprintf("c%d", i), 100+i, false))
+		c.brokers = append(c.brokers, c.newService(fmt.Sprintf("b%d", i), i, true))
 	}
 	for _, s := range c.all() {
 		c.writeConfig(s)
@@ -64,10 +61,10 @@ func (c *operatedCluster) must(err error) {
 
 func (c *operatedCluster) all() []*service { return slices.Concat(c.voters, c.brokers) }
 
-func (c *operatedCluster) newService(starter *localcluster.Starter, name string, id int, broker bool) *service {
+func (c *operatedCluster) newService(name string, id int, broker bool) *service {
 	base := filepath.Join(c.dir, name)
 	s := &service{
-		t: c.t, starter: starter, name: name, id: id, broker: broker, address: harness.FreeAddress(c.t), admin: harness.FreeAddress(c.t),
+		t: c.t, name: name, id: id, broker: broker, address: harness.FreeAddress(c.t), admin: harness.FreeAddress(c.t),
 		binary: c.binary, config: base + ".properties", data: filepath.Join(base, "data"), log: base + ".log",
 	}
 	c.t.Cleanup(func() { s.stop(syscall.SIGKILL) })

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/test/harness"
 )
 
 const (
@@ -27,8 +27,7 @@ const (
 // service runs one node the way systemd does: it restarts the process after a failure, unless the exit code says that a
 // restart cannot help. Unlike a node of `skiff up`, a service can be started with any flags.
 type service struct {
-	t       testing.TB
-	starter *localcluster.Starter
+	t testing.TB
 
 	name   string // c1 to c3 for quorum nodes, b1 to b3 for brokers
 	id     int
@@ -103,12 +102,12 @@ func (s *service) supervise(binary string, args []string) error {
 	defer log.Close()
 	for {
 		cmd := exec.Command(binary, args...)
-		cmd.Stdout, cmd.Stderr = log, log
 		cmd.Env = []string{} // SKIFF_* variables would be read as configuration
-		if err := s.starter.Start(cmd); err != nil {
+		process, err := harness.Spawn(cmd, s.log)
+		if err != nil {
 			return err
 		}
-		stopped := s.forwardSignals(cmd)
+		stopped := s.forwardSignals(process)
 		if _, err := fmt.Fprintf(log, "--- %v: %v\n", args, cmd.ProcessState); err != nil {
 			return err
 		}
@@ -126,16 +125,14 @@ func (s *service) supervise(binary string, args []string) error {
 }
 
 // forwardSignals passes signals to the process until it exits, and reports whether one of them stops the service.
-func (s *service) forwardSignals(cmd *exec.Cmd) (stopped bool) {
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
+func (s *service) forwardSignals(process *harness.Process) (stopped bool) {
 	for {
 		select {
-		case <-exited:
+		case <-process.Exited():
 			return stopped
 		case signal := <-s.signals:
 			stopped = stopped || stopsService(signal)
-			_ = cmd.Process.Signal(signal) // fails only if the process has just exited
+			_ = process.Signal(signal) // fails only if the process has just exited
 		}
 	}
 }

@@ -46,20 +46,19 @@ func TestOtherUsersCannotReadMetadata(t *testing.T) {
 	const soon = "metadata.log.max.snapshot.interval.ms=1"
 	p := run(t, 101, filepath.Join(t.TempDir(), "data"), freeAddress(t), "--set", soon)
 	initQuorum(t, p)
-	p.await("a snapshot", func() bool {
+	p.Await(t, "a snapshot", func() bool {
 		found, err := filepath.Glob(filepath.Join(p.dir, "raft/snapshots/*-*-*/state.bin"))
 		return err == nil && len(found) > 0
 	})
 	checkPrivate(t, p.dir)
-	p.signal(syscall.SIGTERM)
-	if code := p.exitCode(); code != 0 {
-		t.Errorf("exit code %d:\n%s", code, p.log())
+	if code := p.Stop(t, syscall.SIGTERM); code != 0 {
+		t.Errorf("exit code %d:\n%s", code, p.Output())
 	}
 	eachFile(t, p.dir, func(path string, info fs.FileInfo) error { return os.Chmod(path, info.Mode()|0o055) })
 	again := run(t, 101, p.dir, p.addr, "--set", soon)
 	again.awaitReady()
 	checkPrivate(t, p.dir)
-	if again.find("made them private") == "" {
-		t.Errorf("the log does not say what was changed:\n%s", again.log())
+	if again.Line("made them private") == "" {
+		t.Errorf("the log does not say what was changed:\n%s", again.Output())
 	}
 }

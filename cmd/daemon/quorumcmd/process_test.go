@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -25,6 +24,7 @@ import (
 	"github.com/skiffmq/skiff/internal/freeport"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/transport"
+	"github.com/skiffmq/skiff/test/harness"
 )
 
 // asQuorumd is the environment variable that makes the test binary run as quorumd.
@@ -41,19 +41,14 @@ func TestMain(m *testing.M) {
 // patience bounds every wait.
 const patience = 30 * time.Second
 
-// process is one quorumd. These tests cannot use test/harness, which starts only initialised clusters with valid
-// configurations. They need empty nodes, wrong flags and exit codes.
+// process is the test binary, run as quorumd.
 type process struct {
+	*harness.Process
 	t     *testing.T
-	cmd   *exec.Cmd
 	id    int
 	dir   string
 	addr  string // address of the quorum listener
 	admin string
-	ended chan struct{}
-
-	mu    sync.Mutex
-	lines []string // of stderr; guarded by mu
 }
 
 // launch starts quorumd and does not wait for it.
@@ -64,106 +59,18 @@ func launch(t *testing.T, id int, dir, listen string, more ...string) *process {
 		t.Fatal(err)
 	}
 	args := append([]string{"--node-id", fmt.Sprint(id), "--data", dir, "--listeners", "CONTROLLER://" + listen, "--admin", "127.0.0.1:0", "--log-format", "json"}, more...)
-	p := &process{t: t, cmd: exec.Command(self, args...), id: id, dir: dir, ended: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), asQuorumd+"=1")
-	stderr, err := p.cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.kill)
-	go p.read(bufio.NewScanner(stderr))
-	return p
-}
-
-func (p *process) read(lines *bufio.Scanner) {
-	for lines.Scan() {
-		p.mu.Lock()
-		p.lines = append(p.lines, lines.Text())
-		p.mu.Unlock()
-	}
-	p.cmd.Wait() //nolint:errcheck // the exit code is asked for
-	close(p.ended)
+	cmd := exec.Command(self, args...)
+	cmd.Env = append(os.Environ(), asQuorumd+"=1")
+	return &process{Process: harness.StartProcess(t, cmd, ""), t: t, id: id, dir: dir}
 }
 
 // run starts quorumd and waits until it listens.
 func run(t *testing.T, id int, dir, listen string, more ...string) *process {
 	t.Helper()
 	p := launch(t, id, dir, listen, more...)
-	p.await("its start", func() bool {
-		line := p.find("quorumd starting")
-		var fields struct {
-			Address string `json:"address"`
-			Admin   string `json:"admin"`
-		}
-		if line == "" || json.Unmarshal([]byte(line), &fields) != nil {
-			return false
-		}
-		p.addr, p.admin = fields.Address, fields.Admin
-		return true
-	})
+	q := harness.AwaitQuorumd(t, int32(id), p.Process)
+	p.addr, p.admin = q.Address, q.Admin
 	return p
-}
-
-func (p *process) kill() {
-	p.cmd.Process.Kill() //nolint:errcheck // it may have ended
-	<-p.ended
-}
-
-func (p *process) signal(s os.Signal) {
-	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
-// exitCode waits for the process to exit.
-func (p *process) exitCode() int {
-	p.t.Helper()
-	select {
-	case <-p.ended:
-		return p.cmd.ProcessState.ExitCode()
-	case <-time.After(patience):
-		p.t.Fatalf("quorumd %d did not exit:\n%s", p.id, p.log())
-		return -1
-	}
-}
-
-func (p *process) log() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return strings.Join(p.lines, "\n")
-}
-
-func (p *process) find(words string) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, l := range p.lines {
-		if strings.Contains(l, words) {
-			return l
-		}
-	}
-	return ""
-}
-
-func (p *process) await(what string, ok func() bool) {
-	p.t.Helper()
-	deadline := time.Now().Add(patience)
-	for !ok() {
-		select {
-		case <-p.ended:
-			if !ok() {
-				p.t.Fatalf("quorumd %d exited before %s:\n%s", p.id, what, p.log())
-			}
-			return
-		case <-time.After(10 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			p.t.Fatalf("quorumd %d: timed out waiting for %s:\n%s", p.id, what, p.log())
-		}
-	}
 }
 
 func (p *process) status() (s daemon.Status) {
@@ -180,7 +87,7 @@ func (p *process) status() (s daemon.Status) {
 
 func (p *process) awaitReady() {
 	p.t.Helper()
-	p.await("being ready", func() bool { return p.status().Ready })
+	p.Await(p.t, "being ready", func() bool { return p.status().Ready })
 }
 
 func voters(ps ...*process) []bootstrap.Voter {
@@ -218,25 +125,24 @@ func startThree(t *testing.T) []*process {
 // wantExit checks the exit code, that the error contains the words, and that a next step is printed.
 func wantExit(t *testing.T, p *process, code int, words ...string) {
 	t.Helper()
-	if got := p.exitCode(); got != code {
-		t.Errorf("exit code %d, want %d:\n%s", got, code, p.log())
+	if got := p.Wait(t); got != code {
+		t.Errorf("exit code %d, want %d:\n%s", got, code, p.Output())
 	}
-	said := p.find("quorumd: ")
+	said := p.Line("quorumd: ")
 	for _, w := range words {
 		if !strings.Contains(said, w) {
 			t.Errorf("%q does not say %q", said, w)
 		}
 	}
-	if p.find("fix: ") == "" {
-		t.Errorf("no next step:\n%s", p.log())
+	if p.Line("fix: ") == "" {
+		t.Errorf("no next step:\n%s", p.Output())
 	}
 }
 
 func TestSwappedVolumesAreRefusedAndTheRestServes(t *testing.T) {
 	ps := startThree(t)
 	for _, p := range ps[1:] {
-		p.signal(syscall.SIGTERM)
-		if code := p.exitCode(); code != 0 {
+		if code := p.Stop(t, syscall.SIGTERM); code != 0 {
 			t.Fatalf("SIGTERM: exit code %d", code)
 		}
 	}
@@ -252,7 +158,7 @@ func TestNodeOfAnotherClusterExits(t *testing.T) {
 	theirs := startThree(t)
 	lost, theirID := theirs[2], theirs[2].status().ClusterID
 	for _, p := range theirs {
-		p.kill()
+		p.Kill()
 	}
 	stray := launch(t, 103, lost.dir, lost.addr, "--peer", fmt.Sprintf("101@%s,102@%s", ours[0].addr, ours[1].addr))
 	wantExit(t, stray, 78, filepath.Join(lost.dir, "meta"), theirID, ours[0].status().ClusterID)
@@ -265,25 +171,17 @@ func TestNodeOfAnotherClusterExits(t *testing.T) {
 
 func TestWipedDiskIsReportedOnceAndTheOthersServe(t *testing.T) {
 	ps := startThree(t)
-	ps[2].kill()
+	ps[2].Kill()
 	if err := os.RemoveAll(ps[2].dir); err != nil {
 		t.Fatal(err)
 	}
 	wiped := run(t, 103, ps[2].dir, ps[2].addr)
-	wiped.await("the report", func() bool { return wiped.find("wiped or replaced") != "" })
+	wiped.AwaitLine(t, "wiped or replaced")
 	for range 5 { // each connection from a peer could repeat the log line
 		dialAs(t, ps[0], ps[2], wiped.addr)
 	}
-	wiped.mu.Lock()
-	errors := 0
-	for _, l := range wiped.lines {
-		if strings.Contains(l, `"@level":"error"`) {
-			errors++
-		}
-	}
-	wiped.mu.Unlock()
-	if errors != 1 {
-		t.Errorf("%d errors, want one:\n%s", errors, wiped.log())
+	if errors := strings.Count(wiped.Output(), `"@level":"error"`); errors != 1 {
+		t.Errorf("%d errors, want one:\n%s", errors, wiped.Output())
 	}
 	if s := wiped.status(); s.Ready || !strings.Contains(s.NotReadyReason, "skiff quorum replace") {
 		t.Errorf("ready %t, %q", s.Ready, s.NotReadyReason)
@@ -299,7 +197,7 @@ func (p *process) raftID() transport.PeerID {
 	var fields struct {
 		ID string `json:"raft_id"`
 	}
-	if err := json.Unmarshal([]byte(p.find("quorum member started")), &fields); err != nil {
+	if err := json.Unmarshal([]byte(p.Line("quorum member started")), &fields); err != nil {
 		p.t.Fatal(err)
 	}
 	id, err := transport.ParsePeerID(fields.ID)
@@ -383,9 +281,8 @@ func TestUnknownKeyIsRefused(t *testing.T) {
 func TestSingleVoterEndsWithZeroAndComesBack(t *testing.T) {
 	p := run(t, 101, t.TempDir(), freeAddress(t))
 	first := initQuorum(t, p)
-	p.signal(syscall.SIGTERM)
-	if code := p.exitCode(); code != 0 {
-		t.Errorf("exit code %d:\n%s", code, p.log())
+	if code := p.Stop(t, syscall.SIGTERM); code != 0 {
+		t.Errorf("exit code %d:\n%s", code, p.Output())
 	}
 	again := run(t, 101, p.dir, p.addr)
 	again.awaitReady()
@@ -399,21 +296,21 @@ func TestKilledLeaderIsReplacedAndComesBack(t *testing.T) {
 	ps := startThree(t)
 	at := -1
 	for i, p := range ps {
-		if s := p.status(); s.Active && s.PID == p.cmd.Process.Pid {
+		if s := p.status(); s.Active && s.PID == p.PID() {
 			at = i
 		}
 	}
 	if at < 0 {
 		t.Fatal("no controller is active")
 	}
-	ps[at].kill()
+	ps[at].Kill()
 	other := ps[(at+1)%3]
-	other.await("another active controller", func() bool {
+	other.Await(t, "another active controller", func() bool {
 		return other.status().Active || ps[(at+2)%3].status().Active
 	})
 	ps[at] = run(t, ps[at].id, ps[at].dir, ps[at].addr)
 	ps[at].awaitReady()
-	ps[at].await("agreement", func() bool {
+	ps[at].Await(t, "agreement", func() bool {
 		a, b, c := ps[0].status(), ps[1].status(), ps[2].status()
 		same := func(x, y daemon.Status) bool {
 			return x.Lineage == y.Lineage && x.MetadataOffset == y.MetadataOffset && x.Digest == y.Digest && x.Digest != ""
