@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -32,15 +31,7 @@ const kafkaToolSection = "Use Kafka's quorum tool"
 // TestOperationsPage creates the situations of the pageFiles and follows the pages. The scenarios mostly wait for
 // timers, so all run at once, each on its own cluster.
 func TestOperationsPage(t *testing.T) {
-	var p page
-	for _, file := range pageFiles {
-		document, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, _, _ := strings.Cut(string(document), restoreHeading)
-		p = append(p, parsePage(text)...)
-	}
+	p := newPage(harness.ReadBlocks(t, pageFiles...))
 	scenarios := map[string]func(*operator){
 		"brokers": (*operator).manageBrokers, "voters": (*operator).changeVoters, "disks": (*operator).loseDisks,
 		"kubernetes": (*operator).joinAndMove, "kafka": (*operator).useKafkaRequests,
@@ -62,14 +53,14 @@ func TestOperationsPage(t *testing.T) {
 				return repeated
 			}
 			for _, c := range alwaysRepeated(run) {
-				t.Errorf("%s, line %d, failed at its first attempt on %d clusters; correct the command, or add a wait to the page: %s", c.section, c.line, scenarioRunsMax, c.text)
+				t.Errorf("a command failed at its first attempt on %d clusters; correct it, or add a wait to the page: %s", scenarioRunsMax, c)
 			}
 		})
 	}
 	running.Wait()
 	if int(finished.Load()) == len(scenarios) {
 		for _, command := range p.missed(kafkaToolSection) {
-			t.Errorf("no scenario runs line %s", command)
+			t.Errorf("no scenario runs %s", command)
 		}
 	}
 }

@@ -3,8 +3,6 @@ package operations
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -22,8 +20,8 @@ import (
 // pageFiles hold the commands that TestOperationsPage runs.
 var pageFiles = []string{"../../docs/operate/operations.md", "../../docs/operate/upgrade.md", "../../docs/operate/recovery.md"}
 
-// restoreHeading starts the part of recovery.md that TestRunbook in test/restore runs.
-const restoreHeading = "\n## Restore a snapshot\n"
+// restoreChapter is the part of recovery.md that TestRunbook in test/restore runs.
+const restoreChapter = "Restore a snapshot"
 
 var (
 	exampleAddress = regexp.MustCompile(`(\w+)\.example:909\d`)
@@ -33,29 +31,20 @@ var (
 
 // pageCommand is one line of a code block.
 type pageCommand struct {
-	section, text string
-	// machine is set by a block that starts with "sh on MACHINE".
-	machine string
-	line    int
-	ran     atomic.Bool
+	harness.Block
+	ran atomic.Bool
 }
 
 // page lists the commands of a document.
 type page []*pageCommand
 
-// parsePage takes every line of every code block as a command, except in blocks marked "text", which show output.
-func parsePage(document string) page {
-	var p page
-	section, kind, open := "", "", false
-	for i, line := range strings.Split(document, "\n") {
-		switch line = strings.TrimSpace(line); {
-		case strings.HasPrefix(line, "```"):
-			kind, open = line[3:], !open
-		case !open && strings.HasPrefix(line, "#"):
-			section = strings.TrimLeft(line, "# ")
-		case open && kind != "text" && line != "":
-			_, machine, _ := strings.Cut(kind, " on ")
-			p = append(p, &pageCommand{section: section, text: line, machine: machine, line: i + 1})
+// newPage takes every line of every code block as a command, except in blocks marked "text", which show output.
+func newPage(blocks []harness.Block) (p page) {
+	for _, b := range blocks {
+		if b.Language != "text" && b.Chapter != restoreChapter {
+			for _, line := range b.Lines() {
+				p = append(p, &pageCommand{Block: line})
+			}
 		}
 	}
 	return p
@@ -65,19 +54,19 @@ func parsePage(document string) page {
 func (p page) missed(except ...string) []string {
 	var list []string
 	for _, c := range p {
-		if !c.ran.Load() && !slices.Contains(except, c.section) {
-			list = append(list, fmt.Sprintf("%d: %s", c.line, c.text))
+		if !c.ran.Load() && !slices.Contains(except, c.Section) {
+			list = append(list, c.String())
 		}
 	}
 	return list
 }
 
 func TestPageReportsACommandThatDidNotRun(t *testing.T) {
-	p := parsePage("## A\n```sh\ntrue\necho later\n```\n```text\noutput\n```\n## B\n  ```\n  echo never\n  ```\n")
+	p := newPage(harness.ParseBlocks("f", "## A\n```sh\ntrue\necho later\n```\n```text\noutput\n```\n## B\n  ```\n  echo never\n  ```\n"))
 	o := &operator{site: newSite(t), page: p}
 	o.open("A")
 	o.runThrough("true")
-	if got, want := p.missed(), []string{"4: echo later", "11: echo never"}; !slices.Equal(got, want) {
+	if got, want := p.missed(), []string{"f:4: echo later", "f:11: echo never"}; !slices.Equal(got, want) {
 		t.Errorf("missed %q, want %q", got, want)
 	}
 }
@@ -99,7 +88,7 @@ func alwaysRepeated(scenario func() page) page {
 
 func TestPageReportsACommandThatMustBeRepeated(t *testing.T) {
 	t.Parallel()
-	p := parsePage(fmt.Sprintf("## A\n```sh\ntrue\n! mkdir %s/once\n! mkdir in-every-run\n```\n", t.TempDir()))
+	p := newPage(harness.ParseBlocks("f", fmt.Sprintf("## A\n```sh\ntrue\n! mkdir %s/once\n! mkdir in-every-run\n```\n", t.TempDir())))
 	got := alwaysRepeated(func() page {
 		o := &operator{site: newSite(t), page: p}
 		o.follow("A")
@@ -118,7 +107,6 @@ type operator struct {
 	pending page
 	// machine is where a block runs that names none.
 	machine string
-	env     []string
 	// failures counts the attempts that shell has repeated. repeated holds the commands of the page that had one.
 	failures int
 	repeated page
@@ -127,7 +115,7 @@ type operator struct {
 // open selects a section.
 func (o *operator) open(section string) {
 	o.t.Helper()
-	o.pending = slices.DeleteFunc(slices.Clone(o.page), func(c *pageCommand) bool { return c.section != section })
+	o.pending = slices.DeleteFunc(slices.Clone(o.page), func(c *pageCommand) bool { return c.Section != section })
 	if len(o.pending) == 0 {
 		o.t.Fatalf("%s have no commands under %q", pageFiles, section)
 	}
@@ -153,17 +141,17 @@ func (o *operator) runThrough(text string) string {
 	for len(o.pending) > 0 {
 		c := o.pending[0]
 		o.pending = o.pending[1:]
-		if c.machine != "" {
-			o.machine = c.machine
+		if machine, ok := strings.CutPrefix(c.Tag, "on "); ok {
+			o.machine = machine
 		}
 		start, failures := time.Now(), o.failures
-		out := o.run(c.text)
+		out := o.run(c.Text)
 		if o.failures > failures {
 			o.repeated = append(o.repeated, c)
 		}
-		o.t.Logf("line %d, %s: %s\n%.1500s", c.line, time.Since(start).Round(time.Millisecond), c.text, out)
+		o.t.Logf("%s (%s)\n%.1500s", c, time.Since(start).Round(time.Millisecond), out)
 		c.ran.Store(true)
-		if strings.Contains(c.text, text) {
+		if strings.Contains(c.Text, text) {
 			return out
 		}
 	}
@@ -178,7 +166,7 @@ func (o *operator) run(line string) string {
 	line = exampleData.ReplaceAllLiteralString(line, filepath.Join(o.dir, o.machine))
 	switch words := strings.Fields(line); words[0] {
 	case "export":
-		o.env = append(o.env, words[1])
+		o.sh.Export(words[1])
 	case "systemctl":
 		if words[1] != "start" {
 			o.signal(o.machine, syscall.SIGTERM)
@@ -200,17 +188,12 @@ func (o *operator) shell(line string) (output string) {
 	if m := expectedExit.FindStringSubmatch(line); m != nil {
 		want = m[1]
 	}
-	programs := fmt.Sprintf("skiff() { %q \"$@\"; }\nkafka-metadata-quorum.sh() { java -XX:TieredStopAtLevel=1 -cp %q org.apache.kafka.tools.MetadataQuorumCommand \"$@\"; }\n",
-		harness.Binary(o.t), filepath.Join(*kafkaTools, "*"))
 	ctx, cancel := context.WithTimeout(o.t.Context(), patience)
 	defer cancel()
 	for {
-		cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", programs+line)
-		cmd.Dir, cmd.Env, cmd.WaitDelay = o.dir, append(os.Environ(), o.env...), 5*time.Second
-		out, err := cmd.CombinedOutput()
-		code := cmd.ProcessState.ExitCode()
+		out, code, err := o.sh.Run(ctx, line)
 		if strconv.Itoa(code) == want {
-			return string(out)
+			return out
 		}
 		if output == "" {
 			o.t.Logf("repeating after exit code %d: %s\n%s", code, line, out)
@@ -221,7 +204,7 @@ func (o *operator) shell(line string) (output string) {
 		if code == exit.CodeUsage || notRefused || ctx.Err() != nil {
 			o.t.Fatalf("%s: %v, want exit code %s\n%s%s", line, err, want, output, out)
 		}
-		output = string(out) + "\n"
+		output = out + "\n"
 		select {
 		case <-time.After(500 * time.Millisecond):
 		case <-ctx.Done():

@@ -25,6 +25,8 @@ import (
 type site struct {
 	t   *testing.T
 	dir string
+	// sh is the operator's shell on every machine.
+	sh *harness.Shell
 	// addresses maps host names, such as "c1", to loopback addresses.
 	addresses map[string]string
 	machines  map[string]*siteMachine
@@ -49,6 +51,8 @@ func newSite(t *testing.T) *site {
 		t: t, dir: harness.NewDir(t),
 		addresses: map[string]string{}, machines: map[string]*siteMachine{}, bootstrap: []string{"c1", "c2", "c3"},
 	}
+	s.sh = harness.NewShell(t, s.dir)
+	s.sh.Define("kafka-metadata-quorum.sh", fmt.Sprintf(`java -XX:TieredStopAtLevel=1 -cp %q org.apache.kafka.tools.MetadataQuorumCommand "$@"`, filepath.Join(*kafkaTools, "*")))
 	s.must(os.Mkdir(filepath.Join(s.dir, "logs"), 0o700))
 	return s
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -20,20 +19,15 @@ import (
 type productionSetup struct {
 	t         *testing.T
 	dir       string
+	sh        *harness.Shell
 	addresses map[string]string           // from the document's host:port to the test's
 	processes map[string]*harness.Process // by holder
 }
 
 func productionBlocks(t *testing.T) (blocks []string) {
 	t.Helper()
-	data, err := os.ReadFile("../../docs/operate/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(data), "\n## A production setup\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, match := range regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(section, -1) {
-		blocks = append(blocks, match[1])
+	for _, b := range harness.InChapter(t, "../../docs/operate/security.md", "A production setup") {
+		blocks = append(blocks, b.Text)
 	}
 	if len(blocks) != 6 {
 		t.Fatalf("the section has %d code blocks, and this test runs 6", len(blocks))
@@ -56,9 +50,7 @@ func (p *productionSetup) localize(text string) string {
 }
 
 func (p *productionSetup) shell(script string) error {
-	cmd := exec.CommandContext(p.t.Context(), "bash", "-euc", `skiff() { "$0" "$@"; }; `+p.localize(script), harness.Binary(p.t))
-	cmd.Dir = p.dir
-	if out, err := cmd.CombinedOutput(); err != nil {
+	if out, _, err := p.sh.Run(p.t.Context(), p.localize(script)); err != nil {
 		return fmt.Errorf("%s: %w\n%s", script, err, out)
 	}
 	return nil
@@ -85,6 +77,7 @@ func startProduction(t *testing.T) *productionSetup {
 	blocks := productionBlocks(t)
 	create, quorum, broker, start, initialise, client := blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
 	p := &productionSetup{t: t, dir: harness.NewDir(t), addresses: map[string]string{}, processes: map[string]*harness.Process{}}
+	p.sh = harness.NewShell(t, p.dir)
 	if err := p.shell(create); err != nil {
 		t.Fatal(err)
 	}
