@@ -7,6 +7,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // DestroyQuorum kills every quorum node and destroys its disk.
@@ -26,7 +27,7 @@ func (c *Cluster) Restore(img *fsm.Image, witnesses ...*fsm.Image) bootstrap.Res
 	c.t.Helper()
 	r := bootstrap.Restoration{Image: img, Replace: true}
 	for _, w := range witnesses {
-		r.Witnesses = append(r.Witnesses, bootstrap.WitnessOf("witness", w))
+		r.Witnesses = append(r.Witnesses, recovery.FromImage("witness", recovery.NoBroker, w))
 	}
 	return c.restore(r)
 }

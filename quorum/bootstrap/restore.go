@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // Restoration holds the inputs of a restore.
@@ -20,8 +21,9 @@ type Restoration struct {
 	// Replace keeps the snapshot's cluster id, so that the existing brokers join the new quorum. Otherwise the result
 	// is a separate cluster, for example for a drill.
 	Replace bool
-	// Witnesses show how far the lost cluster advanced after the snapshot.
-	Witnesses []Witness
+	// Witnesses show how far the lost cluster advanced after the snapshot. The restore starts its offsets and epochs
+	// above theirs.
+	Witnesses []recovery.Witness
 	// Controllers lists extra addresses to check for running nodes of the old quorum.
 	Controllers []string
 	// AskBroker checks whether brokers still reach the old quorum. If it is nil, that check is skipped.
@@ -30,29 +32,6 @@ type Restoration struct {
 	EndRunning bool
 	// DryRun computes the result without changing any node.
 	DryRun bool
-}
-
-// Witness is a surviving copy of the lost cluster's metadata. The restore starts its offsets and epochs above those of
-// every witness.
-type Witness struct {
-	// Name is the file or directory, for messages.
-	Name      string
-	ClusterID string
-	Lineage   fsm.Lineage
-	// NextOffset is the witness's next metadata offset.
-	NextOffset int64
-	// Epoch is the witness's controller epoch.
-	Epoch int64
-	// Controllers lists the quorum addresses in the witness's metadata.
-	Controllers []string
-}
-
-// WitnessOf returns the Witness for an image of the lost cluster.
-func WitnessOf(name string, img *fsm.Image) Witness {
-	return Witness{
-		Name: name, ClusterID: img.ClusterID(), Lineage: img.Lineage(), NextOffset: img.NextOffset(),
-		Epoch: max(img.ControllerEpoch(), img.EpochBase()), Controllers: controllersOf(img),
-	}
 }
 
 // Restored is the result of a restore or a dry run.
@@ -112,13 +91,13 @@ func (r *Restoration) check(clusterID string) (fsm.LineageParams, error) {
 		if w.ClusterID != own {
 			return fsm.LineageParams{}, fmt.Errorf("%w: witness %s belongs to cluster %s, but the snapshot belongs to cluster %s", ErrRestoration, w.Name, w.ClusterID, own)
 		}
-		known.Number = max(known.Number, w.Lineage.ID.Number+1)
-		known.KnownNextOffset = max(known.KnownNextOffset, w.NextOffset)
-		known.KnownEpoch = max(known.KnownEpoch, w.Epoch)
+		known.Number = max(known.Number, w.Lineage.Number+1)
+		known.KnownNextOffset = max(known.KnownNextOffset, w.Reached.Next)
+		known.KnownEpoch = max(known.KnownEpoch, w.Reached.Epoch)
 		if !r.Replace { // a separate cluster supersedes no lineage
 			continue
 		}
-		for _, a := range r.Image.Lineage().Unrelated(w.Lineage, r.Image.NextOffset()) {
+		for _, a := range r.Image.Lineage().Unrelated(fsm.Lineage{ID: w.Lineage, Ancestors: w.Ancestors}, r.Image.NextOffset()) {
 			if !hasLineage(known.Replaced, a) {
 				known.Replaced = append(known.Replaced, a)
 			}

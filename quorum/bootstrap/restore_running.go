@@ -8,21 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
-
-// controllersOf returns the addresses of the quorum nodes registered in img.
-func controllersOf(img *fsm.Image) []string {
-	var list []string
-	for c := range img.Controllers() {
-		for _, l := range c.Listeners {
-			list = append(list, l.Address())
-		}
-	}
-	return list
-}
 
 // refuseIfRunning refuses to replace a quorum that still has a running majority, because its nodes would stop permanently.
 // It also checks before a restore resumes, because the old nodes may have returned since the interruption.
@@ -109,7 +98,7 @@ func answering(s *quorumv1.StatusResponse, members []*quorumv1.StatusResponse) [
 
 // controllers returns the addresses at which the lost quorum may be running.
 func (r *restoreState) controllers() []string {
-	list := slices.Concat(controllersOf(r.Image), r.Controllers)
+	list := slices.Concat(recovery.FromImage("snapshot", recovery.NoBroker, r.Image).Controllers, r.Controllers)
 	for _, w := range r.Witnesses {
 		list = append(list, w.Controllers...)
 	}

@@ -14,6 +14,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // lost returns the image to restore: two brokers and one topic.
@@ -122,8 +123,8 @@ func TestRestoreOfSomethingElseIsRefused(t *testing.T) {
 		wantRefused(t, err, "as the new cluster "+done.ClusterID)
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: done.After}, bootstrap.Options{})
 		wantRefused(t, err, "another snapshot", img.Digest().String())
-		witness := bootstrap.Witness{Name: "w", ClusterID: img.ClusterID(), Lineage: fsm.Lineage{ID: fsm.LineageID{Number: 5, UUID: fsm.UUID{8}}}}
-		_, err = restoreWith(t, c, bootstrap.Restoration{Image: img, Witnesses: []bootstrap.Witness{witness}}, bootstrap.Options{})
+		witness := recovery.Witness{Name: "w", ClusterID: img.ClusterID(), Lineage: fsm.LineageID{Number: 5, UUID: fsm.UUID{8}}}
+		_, err = restoreWith(t, c, bootstrap.Restoration{Image: img, Witnesses: []recovery.Witness{witness}}, bootstrap.Options{})
 		wantRefused(t, err, "did not account for")
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: img}, bootstrap.Options{ClusterID: fsm.UUID{9}.String()})
 		wantRefused(t, err, fsm.UUID{9}.String())
@@ -144,7 +145,7 @@ func TestContradictoryRestorationsAreRefused(t *testing.T) {
 	}{
 		"replaces under another id":      {bootstrap.Restoration{Image: img, Replace: true}, fsm.UUID{9}.String()},
 		"a drill under the old id":       {bootstrap.Restoration{Image: img}, img.ClusterID()},
-		"a witness from another cluster": {bootstrap.Restoration{Image: img, Witnesses: []bootstrap.Witness{{Name: "w", ClusterID: fsm.UUID{7}.String()}}}, ""},
+		"a witness from another cluster": {bootstrap.Restoration{Image: img, Witnesses: []recovery.Witness{{Name: "w", ClusterID: fsm.UUID{7}.String()}}}, ""},
 	} {
 		if _, err := bootstrap.Restore(t.Context(), voters, c.r, bootstrap.Options{ClusterID: c.clusterID}); !errors.Is(err, bootstrap.ErrRestoration) {
 			t.Errorf("%s: %v", name, err)
@@ -157,9 +158,9 @@ func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
 		img := lost(t)
-		done, err := restoreWith(t, c, bootstrap.Restoration{Image: img, Replace: true, Witnesses: []bootstrap.Witness{
-			{Name: "a", ClusterID: img.ClusterID(), Lineage: fsm.Lineage{ID: fsm.LineageID{Number: 4, UUID: fsm.UUID{8}}}, NextOffset: 10, Epoch: 1 << 40},
-			{Name: "b", ClusterID: img.ClusterID(), Lineage: img.Lineage(), NextOffset: 1 << 50, Epoch: 5},
+		done, err := restoreWith(t, c, bootstrap.Restoration{Image: img, Replace: true, Witnesses: []recovery.Witness{
+			{Name: "a", ClusterID: img.ClusterID(), Lineage: fsm.LineageID{Number: 4, UUID: fsm.UUID{8}}, Reached: recovery.Position{Next: 10, Epoch: 1 << 40}},
+			{Name: "b", ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, Reached: recovery.Position{Next: 1 << 50, Epoch: 5}},
 		}}, bootstrap.Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -196,7 +197,7 @@ func TestARestoreTakesThePlaceOfAnEarlierOne(t *testing.T) {
 	for _, replace := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			img := lost(t)
-			var earlier []bootstrap.Witness
+			var earlier []recovery.Witness
 			for range 3 {
 				c := quorumtest.Start(t, 1, nil)
 				r := bootstrap.Restoration{Image: img, Replace: replace, Witnesses: earlier}
@@ -205,14 +206,16 @@ func TestARestoreTakesThePlaceOfAnEarlierOne(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, w := range earlier {
-					if now := done.After.Lineage(); now.Descends(w.Lineage.ID) != replace {
+					if now := done.After.Lineage(); now.Descends(w.Lineage) != replace {
 						t.Errorf("replace %v: lineage %+v after %+v", replace, now, w.Lineage)
 					}
 				}
 				if again, err := restoreWith(t, c, r, bootstrap.Options{}); err != nil || !again.AlreadyInitialised {
 					t.Errorf("repeated: %+v, %v", again.Result, err)
 				}
-				earlier = append(earlier, bootstrap.Witness{Name: "attempt", ClusterID: img.ClusterID(), Lineage: done.After.Lineage(), NextOffset: done.After.NextOffset()})
+				w := recovery.FromImage("attempt", recovery.NoBroker, done.After)
+				w.ClusterID = img.ClusterID() // a drill has a cluster id of its own
+				earlier = append(earlier, w)
 			}
 		})
 	}

@@ -11,7 +11,7 @@ import (
 // NoBroker is the BrokerID of a witness that is not a broker.
 const NoBroker = -1
 
-// Witness describes a surviving copy of the metadata: a quorum disk, or a broker's image.
+// Witness describes a surviving copy of the metadata: a quorum disk, a broker's image, or a snapshot.
 type Witness struct {
 	// Name is unique, for example "broker 2" or "node 101".
 	Name string
@@ -37,6 +37,15 @@ type Witness struct {
 	Unusable string
 	// Trouble describes a part of the copy that was unreadable, or is empty.
 	Trouble string
+
+	// A restore needs the following. They are set only if the tool has read the copy itself; see AddImage.
+
+	// Reached is the highest controller epoch and the next metadata offset of the copy, committed or not.
+	Reached Position
+	// Ancestors holds the lineages that Lineage continues.
+	Ancestors []fsm.Ancestor
+	// Controllers lists the addresses of the registered quorum nodes.
+	Controllers []string
 }
 
 // Change describes one batch of the metadata log.
@@ -67,7 +76,20 @@ const digestMismatch = "its metadata does not match the controller's digest"
 
 // FromImage returns the witness for an image that contains only committed entries.
 func FromImage(name string, brokerID int32, img *fsm.Image) Witness {
-	return Witness{Name: name, BrokerID: brokerID, ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, Committed: PositionOf(img)}
+	w := Witness{Name: name, BrokerID: brokerID, ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, Committed: PositionOf(img)}
+	w.AddImage(img)
+	return w
+}
+
+// AddImage sets the fields that only the copy's newest image has. It keeps no reference to the image, which may be large.
+func (w *Witness) AddImage(img *fsm.Image) {
+	w.Reached = Position{Epoch: max(img.ControllerEpoch(), img.EpochBase()), Next: img.NextOffset()}
+	w.Ancestors = img.Lineage().Ancestors
+	for c := range img.Controllers() {
+		for _, l := range c.Listeners {
+			w.Controllers = append(w.Controllers, l.Address())
+		}
+	}
 }
 
 // FromBroker returns the witness for a broker's report. It fails if an id is malformed.

@@ -22,6 +22,8 @@ type diskMetadata struct {
 	unknown int
 	// trouble is the error that stopped reading early, or nil.
 	trouble error
+	// raft is nil for the directory of a broker.
+	raft *raftstore.DiskState
 }
 
 // readDirectory reads the metadata in a data directory without modifying it. A quorum node must be stopped; a broker
@@ -60,6 +62,6 @@ func readQuorumDirectory(dir string) (*diskMetadata, error) {
 	}
 	return &diskMetadata{
 		source: fmt.Sprintf("disk of the quorum node in %s, snapshot at index %d, log up to index %d of term %d", dir, d.SnapshotIndex, d.LastIndex, d.LastTerm),
-		image:  d.Image, committed: d.Committed, unknown: d.Unknown, trouble: d.Trouble,
+		image:  d.Image, committed: d.Committed, unknown: d.Unknown, trouble: d.Trouble, raft: d,
 	}, nil
 }

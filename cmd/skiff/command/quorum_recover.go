@@ -93,9 +93,12 @@ func (r *recovering) run(ctx context.Context) error {
 	}
 	request := bootstrap.Recovery{Lost: r.lost, Controllers: r.f.knownControllers(), AskBroker: r.f.askBroker, DryRun: r.dryRun}
 	for _, dir := range r.witnesses {
-		found, err := readCopy(dir)
+		if !isDirectory(dir) { // a snapshot may contain entries that were never committed
+			return exit.Failed(omitWitnessFix, "witness %s is not a directory", dir)
+		}
+		found, err := readWitness("directory "+dir, dir)
 		if err != nil {
-			return exit.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", dir, err)
+			return exit.Failed(omitWitnessFix, "witness %s: %v", dir, err)
 		}
 		request.Copies = append(request.Copies, found)
 	}

@@ -1,9 +1,10 @@
 package command
 
 import (
+	"bufio"
 	"context"
 	"errors"
-	"path/filepath"
+	"os"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,39 +16,50 @@ import (
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
-// readCopy reads the data directory of a stopped quorum node or of a broker.
-func readCopy(dir string) (bootstrap.Copy, error) {
-	name := "directory " + dir
-	if isDirectory(filepath.Join(dir, raftstore.DirName)) {
-		return readQuorumCopy(name, dir)
+// readWitness reads the argument of --witness: a snapshot file, or the data directory of a stopped quorum node or of
+// a broker.
+func readWitness(name, path string) (bootstrap.Copy, error) {
+	if !isDirectory(path) {
+		f, err := os.Open(path)
+		if err != nil {
+			return bootstrap.Copy{}, err
+		}
+		defer f.Close()
+		img, err := fsm.ReadSnapshot(bufio.NewReaderSize(f, 1<<20))
+		if err != nil {
+			return bootstrap.Copy{}, err
+		}
+		return copyOf(name, recovery.NoBroker, img), nil
 	}
-	from, err := readDirectory(dir)
+	from, err := readDirectory(path)
 	if err != nil {
 		return bootstrap.Copy{}, err
 	}
-	id, err := brokerd.ReadNodeID(dir)
+	if from.raft != nil {
+		summary, err := from.raft.Summary(path, nil)
+		if err != nil {
+			return bootstrap.Copy{}, err
+		}
+		w, err := recovery.FromDisk(name, summary)
+		w.AddImage(from.image)
+		return bootstrap.Copy{Witness: w, Load: func(_ context.Context, next int64) (*fsm.Image, error) { return raftstore.ReadImageAt(path, next) }}, err
+	}
+	id, err := brokerd.ReadNodeID(path)
 	if err != nil {
 		id = recovery.NoBroker // a metadata log alone is a valid copy, but its broker still counts as absent
 	}
-	w := recovery.FromImage(name, id, from.image)
+	found := copyOf(name, id, from.image)
 	if from.trouble != nil {
-		w.Trouble = from.trouble.Error()
+		found.Trouble = from.trouble.Error()
 	}
-	return bootstrap.Copy{Witness: w, Load: func(context.Context, int64) (*fsm.Image, error) { return from.image, nil }}, nil
+	return found, nil
 }
 
-func readQuorumCopy(name, dir string) (bootstrap.Copy, error) {
-	state, err := raftstore.ReadDisk(dir)
-	if err != nil {
-		return bootstrap.Copy{}, err
-	}
-	summary, err := state.Summary(dir, nil)
-	if err != nil {
-		return bootstrap.Copy{}, err
-	}
-	w, err := recovery.FromDisk(name, summary)
-	return bootstrap.Copy{Witness: w, Load: func(_ context.Context, next int64) (*fsm.Image, error) { return raftstore.ReadImageAt(dir, next) }}, err
+func copyOf(name string, broker int32, img *fsm.Image) bootstrap.Copy {
+	return bootstrap.Copy{Witness: recovery.FromImage(name, broker, img), Load: func(context.Context, int64) (*fsm.Image, error) { return img, nil }}
 }
+
+const omitWitnessFix = "omit this witness or use another one; nothing was changed"
 
 // askBrokerTimeout exceeds the 2 s for which a broker waits for an unreachable quorum node.
 const askBrokerTimeout = 4 * time.Second

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // A restore holds two images in memory: the snapshot's and the restored one. For large snapshots the garbage collector
@@ -90,37 +90,15 @@ func (r *restoring) list(plan *fsm.RepairPlan) {
 }
 
 // readWitnesses reads the offsets and epochs of each --witness.
-func (r *restoring) readWitnesses() ([]bootstrap.Witness, error) {
-	var list []bootstrap.Witness
+func (r *restoring) readWitnesses() ([]recovery.Witness, error) {
+	var list []recovery.Witness
 	for _, path := range r.witnesses {
-		img, err := witnessImage(path)
+		w, err := readWitness(path, path)
 		if err != nil {
-			return nil, exit.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", path, err)
+			return nil, exit.Failed(omitWitnessFix, "witness %s: %v", path, err)
 		}
-		w := bootstrap.WitnessOf(path, img)
-		r.note(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage.ID, w.NextOffset-1), w.Epoch))
-		list = append(list, w)
+		r.note(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage, w.Reached.Next-1), w.Reached.Epoch))
+		list = append(list, w.Witness)
 	}
 	return list, nil
-}
-
-// witnessImage reads the newest metadata from a snapshot file or a data directory.
-func witnessImage(path string) (*fsm.Image, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	if info.IsDir() {
-		from, err := readDirectory(path)
-		if err != nil {
-			return nil, err
-		}
-		return from.image, nil
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return fsm.ReadSnapshot(bufio.NewReaderSize(f, 1<<20))
 }
