@@ -202,8 +202,7 @@ func (f *flow) mostPrepared() *quorumv1.Plan {
 	return best
 }
 
-// checkReplaceable checks that other prepared plans can be overwritten. Such a plan may be committed on nodes outside this
-// request. A majority of its voters must confirm that they have not committed it, or two quorums could form.
+// checkReplaceable checks that other prepared plans can be overwritten.
 func (f *flow) checkReplaceable(ctx context.Context) error {
 	seen := map[string]bool{}
 	for _, v := range f.voters {
@@ -212,7 +211,7 @@ func (f *flow) checkReplaceable(ctx context.Context) error {
 			continue
 		}
 		seen[string(plan.GetPlanId())] = true
-		if err := f.checkUncommitted(ctx, plan); err != nil {
+		if err := f.checkUncommitted(ctx, plan, false); err != nil {
 			return err
 		}
 		f.opts.Progress(fmt.Sprintf("replacing the plan for voters %s, which was prepared and not committed", describeVoters(plan)))
@@ -220,22 +219,38 @@ func (f *flow) checkReplaceable(ctx context.Context) error {
 	return nil
 }
 
-func (f *flow) checkUncommitted(ctx context.Context, plan *quorumv1.Plan) error {
+// checkUncommitted checks that a prepared plan can be dropped. It may be committed on nodes outside this request. A
+// majority of its voters must confirm that they have not committed it, or two quorums could form.
+//
+// For an init or a restore, only the directories in the plan can confirm. A recovery (inPlace) expects lost disks, and
+// voters that are formatted because they still belong to the old quorum.
+func (f *flow) checkUncommitted(ctx context.Context, plan *quorumv1.Plan, inPlace bool) error {
+	otherwise, start := ", or start the nodes with empty directories", "start the other voters of that plan, complete it, or start the nodes with empty directories"
+	if inPlace {
+		otherwise, start = "", "start those voters, with empty directories if their disks are lost"
+	}
 	free := 0
 	for _, v := range plan.GetVoters() {
 		s, err := f.nodes.status(ctx, v.GetAddress())
-		if err != nil || !bytes.Equal(s.GetDirectoryId(), v.GetDirectoryId()) {
+		if err != nil {
 			continue // this voter's state is unknown
 		}
-		if s.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED {
-			return exit.Refused("nothing was changed; complete that init, or start the nodes with empty directories",
-				"node %d at %s has committed the init with voters %s", v.GetNodeId(), v.GetAddress(), describeVoters(plan))
+		same := bytes.Equal(s.GetDirectoryId(), v.GetDirectoryId())
+		committed := same && s.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED
+		if inPlace {
+			same, committed = s.GetNodeId() == v.GetNodeId(), holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED)
 		}
-		free++
+		if committed {
+			return exit.Refused("nothing was changed; complete it by repeating its command with --voters "+describeVoters(plan)+otherwise,
+				"node %d at %s has already committed plan %s", v.GetNodeId(), v.GetAddress(), uuidText(s.GetPlan().GetPlanId()))
+		}
+		if same {
+			free++
+		}
 	}
 	if free <= len(plan.GetVoters())/2 {
-		return exit.Refused("start the other voters of that plan, complete that init, or start the nodes with empty directories",
-			"an earlier init with voters %s may have been committed: only %d of %d of them report it as uncommitted", describeVoters(plan), free, len(plan.GetVoters()))
+		return exit.Refused("nothing was changed; "+start,
+			"an earlier plan with voters %s may have been committed: only %d of %d of them report it as uncommitted", describeVoters(plan), free, len(plan.GetVoters()))
 	}
 	return nil
 }

@@ -152,7 +152,7 @@ func (f *recoverFlow) makePlan(ctx context.Context) error {
 	for _, v := range f.voters {
 		held := f.status[v.NodeID].GetPlan()
 		if held != nil && !f.formatted(v) && describeVoters(held) != f.describeWanted() {
-			if err := f.checkNotCommitted(ctx, held); err != nil {
+			if err := f.checkUncommitted(ctx, held, true); err != nil {
 				return err
 			}
 		}

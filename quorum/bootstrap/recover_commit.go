@@ -113,27 +113,6 @@ func (f *recoverFlow) commitRecovery(ctx context.Context) error {
 	return f.commitOn(ctx, f.voters[1:])
 }
 
-// checkNotCommitted checks that a prepared plan can be dropped. A majority of its voters must confirm that they have
-// not committed it, or two quorums could form.
-func (f *flow) checkNotCommitted(ctx context.Context, plan *quorumv1.Plan) error {
-	free := 0
-	for _, v := range plan.GetVoters() {
-		s, err := f.nodes.status(ctx, v.GetAddress())
-		if holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) {
-			return exit.Refused("nothing was changed; complete it by repeating its command with --voters "+describeVoters(plan),
-				"node %d has already committed plan %s", v.GetNodeId(), uuidText(plan.GetPlanId()))
-		}
-		if err == nil && s.GetNodeId() == v.GetNodeId() {
-			free++
-		}
-	}
-	if free <= len(plan.GetVoters())/2 {
-		return exit.Refused("nothing was changed; start those voters, with empty directories if their disks are lost",
-			"an earlier plan with voters %s may have been committed: only %d of them respond", describeVoters(plan), free)
-	}
-	return nil
-}
-
 // Abandon removes a recovery that is prepared on the voters, so that survivors run their old quorum again. It returns
 // the ids of the nodes that had one. It returns a refusal if the recovery may be committed on any node. With
 // dryRun it changes nothing.
@@ -151,7 +130,7 @@ func Abandon(ctx context.Context, voters []Voter, dryRun bool, opts Options) (id
 		if f.formatted(v) || plan.GetSnapshot() == nil {
 			continue
 		}
-		if err = f.checkNotCommitted(ctx, plan); err == nil && !dryRun {
+		if err = f.checkUncommitted(ctx, plan, true); err == nil && !dryRun {
 			err = f.abandonOn(ctx, v, plan)
 		}
 		if err != nil {
