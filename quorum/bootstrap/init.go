@@ -126,7 +126,9 @@ type flow struct {
 	restore *restoreState                      // nil for Init
 	plan    *quorumv1.Plan
 	result  Result
-	// brokersNotAsked holds the ids in the last warning of refuseIfBrokerHasController.
+	// addresses holds every address at which a member of the old quorum may be running.
+	addresses []string
+	// brokersNotAsked holds the ids in the last warning of askBrokers.
 	brokersNotAsked []int32
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 const (
@@ -67,5 +68,5 @@ func refuseReports(at Voter, reports []*quorumv1.BrokerPosition) error {
 		return nil
 	}
 	return exit.Refused("nothing was changed. To get that cluster back, run `skiff quorum recover --dry-run` with these voters; to give it up, run `skiff quorum init --new-cluster`",
-		"brokers of the existing cluster %s are looking for their quorum at %s (broker ids: %s)", cluster, at.Address, joinIDs(ids))
+		"brokers of the existing cluster %s are looking for their quorum at %s (broker ids: %s)", cluster, at.Address, recovery.JoinIDs(ids))
 }

@@ -50,7 +50,7 @@ func Recover(ctx context.Context, voters []Voter, r Recovery, opts Options) (Rec
 	}
 	f := &recoverFlow{flow: newFlow(voters, opts), Recovery: r, began: time.Now()}
 	defer f.close()
-	f.addAddresses(append(addressesOf(f.voters), r.Controllers...))
+	f.addAddresses(append(addressesOf(f.voters), r.Controllers...)...)
 	err := f.run(ctx)
 	return Recovered{Result: f.result, Report: f.report}, err
 }
@@ -60,8 +60,6 @@ type recoverFlow struct {
 	*flow
 	Recovery
 	began time.Time
-	// addresses holds every address at which a member may be running.
-	addresses []string
 	// rolledBack is set once the node rolledBackLeader has reported that the quorum's disks were rolled back.
 	rolledBack       bool
 	rolledBackLeader int32
@@ -129,15 +127,24 @@ func (f *recoverFlow) decide(ctx context.Context) error {
 		if err != nil || len(unreachable) == 0 || waited || f.DryRun {
 			if err == nil && len(s.elsewhere) > 0 {
 				f.result.Warnings = append(f.result.Warnings, fmt.Sprintf("these brokers have not connected to any of the new voters: %s; "+
-					"if controller.quorum.bootstrap.servers lacks the new addresses, add them and restart the brokers after the recovery", joinIDs(s.elsewhere)))
+					"if controller.quorum.bootstrap.servers lacks the new addresses, add them and restart the brokers after the recovery", recovery.JoinIDs(s.elsewhere)))
 			}
 			return err
 		}
-		f.opts.Progress(fmt.Sprintf("waiting up to %s for the unreachable nodes %s", unreachableWait, joinIDs(unreachable)))
+		f.opts.Progress(fmt.Sprintf("waiting up to %s for the unreachable nodes %s", unreachableWait, recovery.JoinIDs(unreachable)))
 		if !sleep.For(ctx, unreachableWait-time.Since(f.began)) {
 			return ctx.Err()
 		}
 	}
+}
+
+// checkMajorityLost completes the evidence of a survey and checks it. It returns the members that did not respond at all.
+func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreachable []int32, err error) {
+	s.Lineage, s.Members, s.Lost = f.choice.Source.Lineage, f.choice.Members(f.image), f.Lost
+	if s.Sighting, err = f.askBrokers(ctx, f.image, f.AskBroker); err != nil {
+		return nil, err
+	}
+	return recovery.CheckRecovery(s.Evidence)
 }
 
 // makePlan builds the new lineage's first image. It never reuses a plan that is only prepared, because more witnesses

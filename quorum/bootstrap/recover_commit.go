@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // holds reports whether a node has the plan in the given state.
@@ -56,6 +58,26 @@ func (f *recoverFlow) resume(ctx context.Context) (bool, error) {
 		return true, f.commitOn(ctx, pending)
 	}
 	return false, nil
+}
+
+// refuseIfOldQuorumReturned refuses to resume f.plan if that would start a second quorum. The old nodes may have
+// returned since the interruption, and a minority of the new voters does not stop them.
+func (f *recoverFlow) refuseIfOldQuorumReturned(ctx context.Context, committed Voter, pending []Voter) error {
+	if voters := len(f.plan.GetVoters()); voters-len(pending) > voters/2 {
+		return nil // the new quorum may be running already
+	}
+	nodes, err := f.running(ctx, f.plan.GetClusterId())
+	if err := cmp.Or(err, recovery.CheckResume(nodes, nil)); err != nil {
+		return err
+	}
+	first, err := f.nodes.download(ctx, committed.Address, &quorumv1.DownloadCopyRequest{
+		Source: &quorumv1.DownloadCopyRequest_NextMetadataOffset{NextMetadataOffset: f.plan.GetSnapshot().GetNextMetadataOffset()},
+	})
+	if err != nil {
+		return fmt.Errorf("read the brokers' addresses from node %d: %w", committed.NodeID, err)
+	}
+	sighting, err := f.askBrokers(ctx, first, f.AskBroker)
+	return cmp.Or(err, recovery.CheckResume(nodes, sighting))
 }
 
 // isWholeQuorum reports whether all requested voters have committed the plan, and no other node votes with them.

@@ -1,20 +1,19 @@
 package bootstrap
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
@@ -24,26 +23,14 @@ const (
 	witnessWait = 10 * time.Second
 	// surveyInterval is the time between two surveys during that wait.
 	surveyInterval = 500 * time.Millisecond
-	// surveyAddressesMax limits the addresses that a recovery tries (I20).
-	surveyAddressesMax = 128
 )
 
 // survey is the result of inspecting every known address once.
 type survey struct {
-	responses map[string]recovery.Response
-	// members holds the running nodes that have a disk of the cluster.
-	members []surveyedMember
-	copies  []Copy
+	recovery.Evidence
+	copies []Copy
 	// elsewhere holds the running brokers that report only to nodes outside the new quorum.
 	elsewhere []int32
-}
-
-type surveyedMember struct {
-	recovery.Survivor
-	lineage fsm.LineageID
-	status  *quorumv1.StatusResponse
-	// brokers holds the reports that the node has received.
-	brokers []*quorumv1.BrokerPosition
 }
 
 func (s *survey) witnesses() []recovery.Witness {
@@ -63,7 +50,7 @@ func (f *recoverFlow) collect(ctx context.Context) (*survey, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err = f.refuseIfLeaderKnown(s); err == nil {
+		if err = s.CheckNoLeader(); err == nil {
 			err = f.chooseCopy(ctx, s)
 		}
 		if len(f.addresses) > tried {
@@ -109,8 +96,8 @@ func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 	}
 	f.report = f.choice.Report(brokers)
 	for _, m := range f.choice.Members(f.image) {
-		f.addAddresses(m.Addresses)
-		if !f.isNewVoter(recovery.Survivor{NodeID: m.NodeID, Directory: m.Directory}) && !slices.Contains(f.report.FormerNodes, m.NodeID) {
+		f.addAddresses(m.Addresses...)
+		if !f.isNewVoter(m.NodeID, m.Directory) && !slices.Contains(f.report.FormerNodes, m.NodeID) {
 			f.report.FormerNodes = append(f.report.FormerNodes, m.NodeID)
 		}
 	}
@@ -144,66 +131,26 @@ func (f *recoverFlow) explainFailedLoad(ctx context.Context, s *survey, cause er
 			continue
 		}
 		if img, err := c.Load(ctx, alone.End.Next); err == nil { // any quorum disk has the brokers' addresses
-			return cmp.Or(f.refuseIfBrokerHasController(ctx, img, f.AskBroker, fixNoRecovery), cause)
+			sighting, err := f.askBrokers(ctx, img, f.AskBroker)
+			return cmp.Or(err, sighting.Refusal(recovery.FixNoRecovery), cause)
 		}
 	}
 	return cause
 }
 
-func (f *recoverFlow) addAddresses(addresses []string) {
-	for _, address := range addresses {
-		if address != "" && !slices.Contains(f.addresses, address) && len(f.addresses) < surveyAddressesMax {
-			f.addresses = append(f.addresses, address)
-		}
-	}
-}
-
-// inspection is the response from one address. It has no InspectResponse if the node did not respond.
-type inspection struct {
-	*quorumv1.InspectResponse
-	address string
-	refused bool
-}
-
-// inspectAll inspects all addresses concurrently. It fails if a node responds but cannot be inspected, because that
-// node may be part of a majority, or have the best copy.
-func (f *recoverFlow) inspectAll(ctx context.Context) ([]inspection, error) {
-	f.nodes.close() // a connection that is waiting to retry would repeat its last error without dialing
-	list, errs := make([]inspection, len(f.addresses)), make([]error, len(f.addresses))
-	var all sync.WaitGroup
-	for i, address := range f.addresses {
-		all.Go(func() {
-			list[i].address = address
-			_, err := f.nodes.status(ctx, address) // fails sooner than Inspect, which needs time to read the disk
-			if err != nil && !slices.Contains(addressesOf(f.voters), address) {
-				list[i].refused = client.DialFailureOf(err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED
-				return
-			}
-			if err == nil {
-				list[i].InspectResponse, err = f.nodes.inspect(ctx, address, true)
-			}
-			if err != nil {
-				errs[i] = inspectFailed(address, err)
-			}
-		})
-	}
-	all.Wait()
-	return list, errors.Join(append(errs, ctx.Err())...)
-}
-
 // survey inspects every known address once.
 func (f *recoverFlow) survey(ctx context.Context) (*survey, error) {
 	elapsed := time.Since(f.began)
-	nodes, err := f.inspectAll(ctx)
+	nodes, err := f.search(ctx, f.addresses, true)
 	if err != nil {
 		return nil, err
 	}
-	s := &survey{responses: map[string]recovery.Response{}}
 	for _, n := range nodes {
 		if st := n.GetStatus(); st.GetRolledBack() != "" && !f.isOtherCluster(st.GetPlan().GetClusterId()) {
 			f.noteRollback(n)
 		}
 	}
+	s := &survey{Evidence: recovery.Evidence{Responses: map[string]recovery.Response{}, RolledBack: f.rolledBack}}
 	for _, n := range nodes {
 		if err := f.addNode(s, n); err != nil {
 			return nil, inspectFailed(n.address, err)
@@ -253,7 +200,7 @@ func (f *recoverFlow) excludeIfRolledBack(w *recovery.Witness) {
 func (f *recoverFlow) addNode(s *survey, n inspection) error {
 	if n.InspectResponse == nil {
 		if n.refused {
-			s.responses[n.address] = recovery.Response{Refused: true}
+			s.Responses[n.address] = recovery.Response{Refused: true}
 		}
 		return nil
 	}
@@ -262,19 +209,22 @@ func (f *recoverFlow) addNode(s *survey, n inspection) error {
 	if err != nil {
 		return err
 	}
-	s.responses[n.address] = recovery.Response{NodeID: st.GetNodeId(), Directory: directory}
+	s.Responses[n.address] = recovery.Response{NodeID: st.GetNodeId(), Directory: directory}
 	if n.GetDisk() == nil || f.isOtherCluster(n.GetDisk().GetClusterId()) ||
-		slices.ContainsFunc(s.members, func(m surveyedMember) bool { return m.Directory == directory }) {
+		slices.ContainsFunc(s.Survivors, func(m recovery.Survivor) bool { return m.Directory == directory }) {
 		return nil
 	}
 	w, err := recovery.FromDisk(fmt.Sprintf("node %d at %s", st.GetNodeId(), n.address), n.GetDisk())
 	if err != nil {
 		return err
 	}
-	survivor := recovery.Survivor{NodeID: st.GetNodeId(), Directory: directory, Log: *w.Log, Faulty: st.GetFrozen() != "" || w.Unusable != ""}
-	s.members = append(s.members, surveyedMember{Survivor: survivor, lineage: w.Lineage, status: st, brokers: n.GetBrokers()})
+	s.Survivors = append(s.Survivors, recovery.Survivor{
+		NodeID: st.GetNodeId(), Directory: directory, Lineage: w.Lineage, Log: *w.Log, Faulty: st.GetFrozen() != "" || w.Unusable != "",
+		Leader: st.GetLeaderId(), Brokers: n.GetBrokers(), NewVoter: f.isNewVoter(st.GetNodeId(), directory),
+		Interrupted: f.plan == nil && st.GetState() == quorumv1.NodeState_NODE_STATE_PREPARED,
+	})
 	for _, m := range w.Log.Members {
-		f.addAddresses(m.Addresses)
+		f.addAddresses(m.Addresses...)
 	}
 	if f.rolledBack { // the disk may have reused positions, so it proves nothing
 		w.Committed, w.Tail, w.Unusable = recovery.Position{}, nil, "the disk was rolled back"
@@ -283,6 +233,10 @@ func (f *recoverFlow) addNode(s *survey, n inspection) error {
 		return f.nodes.download(ctx, n.address, &quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_NextMetadataOffset{NextMetadataOffset: next}})
 	}})
 	return nil
+}
+
+func (f *recoverFlow) isNewVoter(id int32, directory fsm.UUID) bool {
+	return bytes.Equal(f.status[id].GetDirectoryId(), directory.Bytes())
 }
 
 func (f *recoverFlow) isOtherCluster(id string) bool {

@@ -59,6 +59,10 @@ func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (
 	f := newFlow(voters, opts)
 	defer f.close()
 	f.restore = &restoreState{Restoration: r, known: known}
+	f.addAddresses(r.Controllers...)
+	for _, w := range append([]recovery.Witness{recovery.FromImage("snapshot", recovery.NoBroker, r.Image)}, r.Witnesses...) {
+		f.addAddresses(w.Controllers...)
+	}
 	err = f.run(ctx, r.DryRun)
 	return Restored{Result: f.result, Before: r.Image, After: f.restore.image, Running: f.restore.running}, err
 }
@@ -75,6 +79,26 @@ type restoreState struct {
 	running []int32
 	// inPlace is true for a recovery, in which voters may be members of the old quorum.
 	inPlace bool
+}
+
+// refuseIfRunning looks for the quorum that a restore replaces. It also runs before a restore resumes, because the old
+// nodes may have returned since the interruption.
+func (f *flow) refuseIfRunning(ctx context.Context) (err error) {
+	committed := len(slices.DeleteFunc(slices.Clone(f.voters), func(v Voter) bool { return !f.formatted(v) }))
+	if f.restore == nil || !f.restore.Replace || committed > len(f.voters)/2 { // with a majority, the new quorum may be running
+		return nil
+	}
+	e := recovery.RestoreEvidence{Plan: f.plan, Committed: committed > 0, EndRunning: f.restore.EndRunning}
+	if e.Nodes, err = f.running(ctx, f.restore.Image.ClusterID()); err != nil {
+		return err
+	}
+	if !e.Permitted() {
+		if e.Sighting, err = f.askBrokers(ctx, f.restore.Image, f.restore.AskBroker); err != nil {
+			return err
+		}
+	}
+	f.restore.running, err = recovery.CheckRestore(e)
+	return err
 }
 
 // check validates the inputs and returns the bounds that the new lineage must exceed.

@@ -1,9 +1,9 @@
-// Package recovery makes the decisions of `skiff quorum recover`. It is pure: package bootstrap collects the evidence
-// and executes the result.
+// Package recovery makes the decisions of `skiff quorum recover` and `skiff snapshot restore`. It is pure: package
+// bootstrap collects the evidence and executes the result.
 //
 // It answers three questions:
 //
-//   - Is the majority really gone? See [Electable].
+//   - Is the old quorum really gone? See [CheckRecovery] and [CheckRestore].
 //   - Which surviving copy of the metadata is the best? See [Choose].
 //   - What does that copy keep, and what is lost? See [Report].
 //

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 // Member is a member of the old quorum.
@@ -48,7 +49,16 @@ func (l *Log) majority() int {
 type Survivor struct {
 	NodeID    int32
 	Directory fsm.UUID
+	Lineage   fsm.LineageID
 	Log       Log
+	// Leader is the id of the node's Raft leader, or -1.
+	Leader int32
+	// Brokers holds the reports that the node has received.
+	Brokers []*quorumv1.BrokerPosition
+	// NewVoter is true if the node is a voter of the new quorum, and so leaves the old one.
+	NewVoter bool
+	// Interrupted is true if an earlier recovery has stopped Raft on the node.
+	Interrupted bool
 	// Faulty is true if the node's image is frozen or has diverged. Such a node votes, but cannot be the controller.
 	Faulty bool
 }

@@ -9,7 +9,7 @@ var rollback = Suite{
 		unless("quorum/rollback_divergence.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
 		either("quorum/rollback_divergence.go", "|| %s {", "r.history == nil", "history"),
 		unless("quorum/rpc/follow.go", "if %s &&", "f.unchecked != nil", "stream"),
-		unless("quorum/bootstrap/recover_majority.go", "} else if %s {", "controllers[i] >= 0", "witness"),
+		unless("quorum/bootstrap/search.go", "} else if %s {", "controllers[i] >= 0", "witness"),
 		unless("quorum/successor.go", "if %s ||", "s.outlives(by)", "majority"),
 	},
 	Mutants: []Mutant{
