@@ -88,6 +88,18 @@ func TestRestoreRefusesContradictoryFlags(t *testing.T) {
 	}
 }
 
+// A snapshot may contain entries that were never committed. They raise a restore's offsets, but prove nothing to a recovery.
+func TestOnlyARestoreTakesASnapshotAsAWitness(t *testing.T) {
+	path := soundSnapshot(t)
+	if _, stderr := restoreOf(t, path, "--witness", path); !strings.Contains(stderr, "controller epoch") || !strings.Contains(stderr, "waiting for") {
+		t.Errorf("the restore did not read the witness:\n%s", stderr)
+	}
+	code, _, stderr := skiff(t, "quorum", "recover", "--voters", "101@127.0.0.1:1", "--timeout", "300ms", "--witness", path)
+	if code != exit.CodeFailed || !strings.Contains(stderr, "is not a directory") {
+		t.Errorf("the recovery exits with %d, want 1 and a refused witness:\n%s", code, stderr)
+	}
+}
+
 // soundSnapshot writes a valid snapshot and returns its path.
 func soundSnapshot(t *testing.T) string {
 	t.Helper()
