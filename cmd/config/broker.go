@@ -195,7 +195,7 @@ func (b *Broker) readDirectories(v *Values) (err error) {
 		return err
 	}
 	if len(b.LogDirs) == 0 {
-		return exit.Usage("set log.dirs (or --data)", "configuration: log.dirs is missing")
+		return exit.Usage("set log.dirs (or --data-dir)", "configuration: log.dirs is missing")
 	}
 	if err := v.checkDistinct(b.LogDirs); err != nil {
 		return err

@@ -37,14 +37,23 @@ func AddFlags(set *pflag.FlagSet, role Role) *Flags {
 	f.add("log-level", "log.level", "log level: trace, debug, info, warn or error")
 	set.Lookup("admin").Annotations = map[string][]string{mayBeEmpty: {}} // an empty value disables the admin server
 	if role == RoleQuorum {
-		f.add("data", "metadata.log.dir", "data `DIRECTORY`")
+		f.add("data-dir", "metadata.log.dir", "data `DIRECTORY`")
 		f.add("peer", "controller.quorum.peers", "addresses to try first for other quorum nodes, as `id@host:port,...`")
 	} else {
-		f.add("data", "log.dirs", "data `DIRECTORY`")
+		f.add("data-dir", "log.dirs", "data `DIRECTORY`, or several separated by commas")
 		f.add("rack", "broker.rack", "`RACK` of the broker")
 	}
+	set.SetNormalizeFunc(acceptData)
 	RefuseEmpty(set)
 	return f
+}
+
+// acceptData reads --data as --data-dir, for existing scripts. In other commands, --data is the directory of `skiff up`.
+func acceptData(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+	if name == "data" {
+		return "data-dir"
+	}
+	return pflag.NormalizedName(name)
 }
 
 func (f *Flags) add(flag, key, usage string) {

@@ -127,7 +127,7 @@ func (v *Values) checkRoles() error {
 		return nil
 	}
 	if len(roles) > 1 {
-		return v.problem("process.roles", fmt.Sprintf("run two processes: this one with --set process.roles=%s, and skiff %s for the other role, each with its own --node-id and --data", v.role.kafkaRole(), v.role.other()),
+		return v.problem("process.roles", fmt.Sprintf("run two processes: this one with --set process.roles=%s, and skiff %s for the other role, each with its own --node-id and --data-dir", v.role.kafkaRole(), v.role.other()),
 			"a process can have only one role")
 	}
 	return v.problem("process.roles", "start the other binary with this file, or correct process.roles", "%s requires %q", v.role, v.role.kafkaRole())

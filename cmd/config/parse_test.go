@@ -43,7 +43,7 @@ func TestPropertiesAreRefused(t *testing.T) {
 func TestFlagsStandForKeys(t *testing.T) {
 	set := pflag.NewFlagSet("brokerd", pflag.ContinueOnError)
 	f := AddFlags(set, RoleBroker)
-	if err := set.Parse([]string{"--node-id", "3", "--data", "/d", "--controllers", "a:1,b:2", "--set", "broker.rack = r1", "--set", "num.partitions=4"}); err != nil {
+	if err := set.Parse([]string{"--node-id", "3", "--data-dir", "/d", "--controllers", "a:1,b:2", "--set", "broker.rack = r1", "--set", "num.partitions=4"}); err != nil {
 		t.Fatal(err)
 	}
 	in, err := f.Input()
@@ -60,6 +60,21 @@ func TestFlagsStandForKeys(t *testing.T) {
 	}
 	if got := b.Values.Source("node.id").String(); got != "flag --node-id" {
 		t.Errorf("source %q", got)
+	}
+}
+
+func TestDataMeansDataDir(t *testing.T) {
+	for role, key := range map[Role]string{RoleQuorum: "metadata.log.dir", RoleBroker: "log.dirs"} {
+		for _, flag := range []string{"--data-dir", "--data"} {
+			set := pflag.NewFlagSet(role.String(), pflag.ContinueOnError)
+			f := AddFlags(set, role)
+			if err := set.Parse([]string{flag, "/d"}); err != nil {
+				t.Fatal(err)
+			}
+			if in, err := f.Input(); err != nil || len(in.Flags) != 1 || in.Flags[0].Key != key || in.Flags[0].Value != "/d" {
+				t.Errorf("%s %s /d sets %v (%v), want %s", role, flag, in.Flags, err, key)
+			}
+		}
 	}
 }
 

@@ -200,7 +200,7 @@ func (v *Values) metadataDirectory() (string, error) {
 		return "", err
 	}
 	if len(dirs) == 0 {
-		return "", exit.Usage("set log.dirs (or --data)", "configuration: neither metadata.log.dir nor log.dirs is set")
+		return "", exit.Usage("set log.dirs (or --data-dir)", "configuration: neither metadata.log.dir nor log.dirs is set")
 	}
 	return dirs[0], nil
 }

@@ -162,7 +162,7 @@ func TestConfigPrintShowsSources(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("KAFKA_BROKER_RACK", "r1")
-	code, stdout, stderr := skiff(t, "config", "print", "brokerd", "--config", file, "--data", "/d", "-o", "json")
+	code, stdout, stderr := skiff(t, "config", "print", "brokerd", "--config", file, "--data-dir", "/d", "-o", "json")
 	if code != exit.CodeOK || !strings.Contains(stderr, "num.io.threads") {
 		t.Fatalf("exit %d: %s", code, stderr)
 	}
@@ -171,7 +171,7 @@ func TestConfigPrintShowsSources(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := map[string][2]string{
-		"node.id": {"1", file + ":1"}, "broker.rack": {"r1", "env KAFKA_BROKER_RACK"}, "log.dirs": {"/d", "flag --data"}, "num.partitions": {"1", "default"},
+		"node.id": {"1", file + ":1"}, "broker.rack": {"r1", "env KAFKA_BROKER_RACK"}, "log.dirs": {"/d", "flag --data-dir"}, "num.partitions": {"1", "default"},
 	}
 	for _, v := range values {
 		if w, ok := want[v.Key]; ok && (v.Value != w[0] || v.Source != w[1]) {
