@@ -44,12 +44,26 @@ func Command() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
-	root.AddCommand(upCommand(), nodeCommand(), quorumCommand(), brokerCommand(), topicCommand(), groupCommand(), reassignCommand(), electCommand(), featureCommand(), quotaCommand(), aclCommand(), tokenCommand(), snapshotCommand(), logCommand(), historyCommand(), explainCommand(), configCommand(), versionCommand())
-	root.AddCommand(containerCommand(), healthCommand(), doctorCommand())
-	root.AddCommand(pkiCommand(), userCommand(), securityCommand())
-	root.AddCommand(daemons()...)
+	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand())...)
+	addHelpGroup(root, "Use a cluster:", topicCommand(), groupCommand(), configCommand(), quotaCommand())
+	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
+	addHelpGroup(root, diagnoseGroup, doctorCommand(), explainCommand(), historyCommand(), healthCommand(), logCommand(), versionCommand())
+	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), reassignCommand(), electCommand(), featureCommand())
+	root.SetHelpCommandGroupID(diagnoseGroup)
 	refuseEmpty(root)
 	return root
+}
+
+// diagnoseGroup also lists cobra's own help command.
+const diagnoseGroup = "Diagnose problems:"
+
+// addHelpGroup adds commands that the help lists under a title.
+func addHelpGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+	}
+	root.AddCommand(commands...)
 }
 
 // refuseEmpty applies [config.RefuseEmpty] to a command and all its subcommands.
