@@ -1,4 +1,4 @@
-# Prometheus alerting rules for Skiff. They expect the job names and the "cluster" label from metrics.md.
+# Prometheus alerting rules for Skiff. They expect the job names and the "cluster" label from monitoring.md.
 groups:
   - name: skiff
     rules:

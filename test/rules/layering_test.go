@@ -35,6 +35,7 @@ var layers = []string{
 	"internal/pki",
 	"internal/pki/pkitest",
 	"internal/wire",
+	"internal/pagetest",
 
 	"fsm",
 	"fsm/leveltest",
