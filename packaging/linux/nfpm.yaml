@@ -4,7 +4,6 @@ version: ${VERSION}
 arch: ${ARCH}
 section: net
 maintainer: The Skiff authors
-homepage: https://github.com/skiffmq/skiff
 license: Apache-2.0
 description: |-
   Kafka-compatible cluster with its own Raft quorum
