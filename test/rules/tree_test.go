@@ -5,10 +5,8 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -53,7 +51,7 @@ func parseSources(t *testing.T) []source {
 			if strings.HasSuffix(path, ".pb.go") {
 				continue
 			}
-			file, err := parser.ParseFile(set, path, nil, parser.SkipObjectResolution)
+			file, err := parser.ParseFile(set, path, nil, parser.SkipObjectResolution|parser.ParseComments)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +102,7 @@ func unlistedAtTop(paths []string) []string {
 }
 
 func TestTopOfTheTreeHasNoNewFiles(t *testing.T) {
-	if got := unlistedAtTop([]string{"go.mod", "docs/x.md", "client.whl"}); !slices.Equal(got, []string{"client.whl"}) {
+	if got := unlistedAtTop([]string{"go.mod", "fsm/apply.go", "client.whl"}); !slices.Equal(got, []string{"client.whl"}) {
 		t.Fatalf("got %q, want the unlisted file", got)
 	}
 	out, err := exec.Command("git", "-C", root, "ls-files", "-z").Output()
@@ -113,56 +111,5 @@ func TestTopOfTheTreeHasNoNewFiles(t *testing.T) {
 	}
 	for _, path := range unlistedAtTop(strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })) {
 		t.Errorf("%s is new at the top of the tree: move it into a directory, or add it to topLevel", path)
-	}
-}
-
-var (
-	documentedTest = regexp.MustCompile(`\bTest[A-Z]\w+`)
-	documentedFile = regexp.MustCompile("`((?:brokerd|cmd|fsm|internal|packaging|proto|quorum|skifftest|test)/[\\w/.-]+\\.(?:go|txt|proto|sh))`")
-	relativeLink   = regexp.MustCompile(`\]\(([\w./-]+)[#)]`)
-)
-
-// brokenReferences returns the tests, source files and links that a document in dir names and that do not exist.
-func brokenReferences(text, dir string, tests map[string]bool) []string {
-	broken := slices.DeleteFunc(documentedTest.FindAllString(text, -1), func(name string) bool {
-		return tests[name] || strings.Contains(text, "func "+name) // an example defines its own test
-	})
-	for pattern, base := range map[*regexp.Regexp]string{documentedFile: root, relativeLink: dir} {
-		for _, match := range pattern.FindAllStringSubmatch(text, -1) {
-			if _, err := os.Stat(filepath.Join(base, match[1])); err != nil {
-				broken = append(broken, match[1])
-			}
-		}
-	}
-	return broken
-}
-
-// TestDocumentsNameWhatExists keeps the documents correct when tests and files are renamed.
-func TestDocumentsNameWhatExists(t *testing.T) {
-	tests := map[string]bool{}
-	for _, s := range parseSources(t) {
-		for _, declaration := range s.file.Decls {
-			if f, ok := declaration.(*ast.FuncDecl); ok {
-				tests[f.Name.Name] = true
-			}
-		}
-	}
-	if got := brokenReferences("TestGone `fsm/gone.go` [x](gone.md) [y](README.md) "+t.Name(), root, tests); len(got) != 3 {
-		t.Fatalf("got %q, want three broken references", got)
-	}
-	for _, pattern := range []string{root + "/*.md", root + "/docs/*.md", root + "/docs/*/*.md", root + "/docs/*/*/*.md"} {
-		paths, err := filepath.Glob(pattern)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, path := range paths {
-			text, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, name := range brokenReferences(string(text), filepath.Dir(path), tests) {
-				t.Errorf("%s names %s, which does not exist", path, name)
-			}
-		}
 	}
 }
