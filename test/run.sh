@@ -1,0 +1,217 @@
+#!/usr/bin/env bash
+# Runs the tests of one tier. The Makefile and .ci/run call it; docs/internals/testing.md explains the tiers.
+#
+#   test/run.sh test          tier 1: every package with -short, then the smoke tests
+#   test/run.sh race          tier 2: the packages outside test/, under the race detector
+#   test/run.sh models        tier 2: the suites of test/ that only compute
+#   test/run.sh clusters      tier 2: the suites of test/ that start processes
+#   test/run.sh long [NAME]   tier 3: one long suite, or their list
+#   test/run.sh bench [NAME]  one benchmark, or their list
+#
+# Settings come from the environment, which is where make puts the variables of its command line.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+# The smoke tests start real processes. Together with test/conformance, they are the end of tier 1.
+smoke_tests=(
+	TestOperatorsWalk
+	TestKcatListsThreeBrokers
+	TestEveryClientReadsBackTenThousandKeyedMessagesInOrder
+	TestAKilledBrokerLosesItsLeaderships
+	TestCommittedOffsetsOutliveTheirCoordinator
+	TestAClusterWhoseProcessesAreAllKilledAtOnceContinuesWithTheSameTopicsAndRecords
+	TestAdminAnswersEqualKafkas
+	TestEveryRightHasTheSameEffectAsInKafka
+)
+smoke_packages=(./cmd/skiff ./test/conformance ./test/e2e)
+smoke="^($(IFS='|' && echo "${smoke_tests[*]}"))\$"
+
+# The long suites and the benchmarks. The text after ## is the description in their list.
+suite() {
+	case $1 in
+	long/torture) ## inject faults for DURATION=900 seconds, and check every acknowledged record (SEED, SECURE=1, DURABLE=1, OUT=report.md)
+		local seconds=${DURATION:-900}
+		verbose $((seconds / 50 + 30))m TestNothingAcknowledgedIsLostUnderTorture ./test/torture -seconds "$seconds" \
+			-secure="${SECURE:-0}" -durable="${DURABLE:-0}" -seed "${SEED:-0}" -out "$(report_file)"
+		;;
+	long/power-cuts) ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for five minutes (needs root)
+		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog' ./test/torture -absence 310s
+		;;
+	long/outages) ## hold each kind of outage for 40 s under load, and check that `skiff doctor` names it (needs root; RUN=disk)
+		verbose 20m TestDoctorNamesWhatMakesAClientFail ./test/torture -hold 40s -outages "${RUN:-.}"
+		;;
+	long/mistakes) ## make MISTAKES=200 random operator mistakes on a real cluster, and check each recovery (SEED)
+		verbose $((${MISTAKES:=200} + 10))m TestClusterRecoversFromOperatorMistakes ./test/torture -mistakes "$MISTAKES" -seed "${SEED:-0}"
+		;;
+	long/matrix) ## kill processes at every write, sync, rename and removal of a file, and check the recovery (RUN)
+		SKIFF_TEST_POWERCUT=all verbose 120m "${RUN:-.}" ./test/crash
+		;;
+	long/moves) ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
+		verbose 60m "${RUN:-.}" ./test/moves -full -out "$(report_file)"
+		;;
+	long/mutants) ## disable one safety check at a time, and check that a test fails (ARGS="-suite guard")
+		go run ./test/mutants "${args[@]:1}"
+		;;
+	long/membership) ## explore the model of voter changes with three requests, and change real voters under 50 fault seeds
+		verbose 60m TestEveryReachableState ./quorum/membership -requests 3
+		verbose 60m TestMembersChangeUnderFaults ./quorum -membership-seeds 50
+		;;
+	long/upgrades) ## upgrade a cluster of the previous level node by node, in all 20 orders (UPGRADES=60 also moves the controller; SEED)
+		verbose $((${UPGRADES:=20} * 2 + 10))m TestRollingUpgrade ./test/operations -test.parallel 4 \
+			-upgrade-restore -upgrades "$UPGRADES" -upgrade-seed "${SEED:-0}"
+		;;
+	long/recoveries) ## destroy two of three quorum disks in 20 random runs, and check each recovery report
+		verbose 20m TestTwoOfThreeDisksAreDestroyed ./test/operations -test.parallel 4 -recoveries 20
+		;;
+	long/autojoin) ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
+		verbose 20m TestWipedNodeVotesAgainByItself ./quorum -join-seeds 50
+		verbose 20m TestWipedControllerJoinsByItself ./test/operations -test.count 3 -join-limit 30s
+		;;
+	long/race) ## run the suites of test/ under the race detector (needs a C compiler)
+		CGO_ENABLED=1 report go_test -race -p 1 -timeout 60m ./test/...
+		;;
+	long/streams) ## run a Kafka Streams word count, and check that its repartition topic is purged (needs a JDK and mvn)
+		make --no-print-directory build
+		test/conformance/streams/run.sh bin/skiff
+		;;
+	long/testssl) ## scan every port of the production setup (needs testssl.sh)
+		verbose 20m TestProductionSetup ./test/security -testssl "$(command -v testssl.sh || echo testssl)"
+		;;
+	long/image) ## test the container image (needs root, podman, docker-compose, kcat, a JDK, mvn and port 9092)
+		make --no-print-directory image
+		go test -C packaging -count=1 -v -timeout 20m -run "${RUN:-.}" -skip '^TestRelease' ./test
+		;;
+	long/release) ## install the packages under systemd, and compare two builds (needs root, podman, debootstrap and kcat)
+		make --no-print-directory release
+		go test -C packaging -count=1 -v -timeout 20m -run '^TestRelease' ./test
+		;;
+	bench/go) ## run the Go benchmarks into bin/bench.new, and compare them with bin/bench.old if it exists (PKG, RUN)
+		mkdir -p bin
+		go test -run '^$' -bench "${RUN:-.}" -benchmem -count 10 -timeout 60m ${PKG:-./...} | tee bin/bench.new
+		[[ ! -e bin/bench.old ]] || go run "golang.org/x/perf/cmd/benchstat@$BENCHSTAT_VERSION" bin/bench.old bin/bench.new
+		;;
+	bench/brokers) ## compare produce, consume and latency with Apache Kafka (ROUNDS=3, DURABLE=1, SHORT=1; needs java and mvn)
+		test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
+		;;
+	bench/metadata) ## run Kafka's own metadata code and Skiff's side by side (ROUNDS=3; needs a JDK and mvn)
+		test/bench/metadata-vs-kafka.sh "${ROUNDS:-3}"
+		;;
+	bench/replace) ## measure `skiff quorum replace` with a million partitions
+		SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestReplacingANodeOfALargeQuorumIsQuick ./test/e2e
+		;;
+	bench/recover) ## measure `skiff quorum recover` with a million partitions
+		SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestLargeQuorumIsRecovered ./test/e2e
+		;;
+	bench/tls) ## compare the CPU time of the servers for each GB, with and without TLS
+		go test -run '^$' -bench TLSOverhead -benchtime 5x ./test/security
+		;;
+	long/ | bench/) list "${1%/}" ;;
+	*)
+		echo "there is no suite \"${1#*/}\"" >&2
+		list "${1%%/*}" >&2
+		return 2
+		;;
+	esac
+}
+
+list() {
+	echo "make $1 SUITE=NAME, where NAME is one of:"
+	sed -nE "s|^[[:space:]]*$1/([a-z-]+)\) ## |\1 |p" test/run.sh | while read -r name text; do printf '  %-11s %s\n' "$name" "$text"; done
+}
+
+# The tag "invariants" turns on run-time checks. Releases and benchmarks never have it.
+: "${TAGS=invariants}"
+# args[0] is a placeholder, because the bash of macOS cannot expand an empty array under `set -u`.
+read -ra args <<<"ARGS ${ARGS:-}"
+# Without cgo, the tests share compiled packages with `make build`. Only the race detector needs cgo.
+export CGO_ENABLED=0
+# The race detector waits for a second at the end of every process, and some tests start many.
+export GORACE=atexit_sleep_ms=100
+
+# verbose TIMEOUT TESTS PACKAGE [FLAG...] runs tests and shows their log.
+verbose() { go test -trimpath -tags "$TAGS" -count=1 -v -timeout "$1" -run "$2" "$3" -args "${@:4}" "${args[@]:1}"; }
+
+# report_file prints the absolute path of OUT, because a test runs in the directory of its package.
+report_file() { [[ ${OUT:-/} == /* ]] && echo "${OUT:-}" || echo "$PWD/$OUT"; }
+
+# go_test runs tests for report. `make lint` runs vet.
+go_test() { go test -json -trimpath -vet=off -tags "$TAGS" -shuffle=on -timeout "${TIMEOUT:-20m}" "$@"; }
+
+# report FUNCTION [ARG...] prints a line for each package that FUNCTION tests, then the failures and the count.
+report() { gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --raw-command -- test/run.sh --call "$@"; }
+
+# in_memory COMMAND... keeps temporary files in memory if there is room. Tests inside one process cannot observe an
+# fsync, but they would wait for thousands. Tests of real processes use the disk.
+in_memory() (
+	if [[ -z ${TMPDIR:-} && -w /dev/shm ]] && (($(df -Pk /dev/shm | awk 'NR == 2 {print $4}') > 4 << 20)); then
+		export GOTMPDIR=${GOTMPDIR:-/tmp} TMPDIR
+		TMPDIR=$(mktemp -d /dev/shm/skiff.XXXX)
+		trap 'rm -rf "$TMPDIR"' EXIT
+	fi
+	"$@"
+)
+
+# build_skiff builds the binary that all tests of real processes share.
+build_skiff() {
+	[[ -z ${SKIFF_BIN:-} ]] || return 0
+	export SKIFF_BIN=$PWD/bin/skiff-test
+	go build -trimpath -tags "$TAGS" -o "$SKIFF_BIN" ./cmd/skiff
+}
+
+tier1() {
+	local status=0
+	in_memory go_test -short -skip "$smoke" ./... || status=1
+	go_test -p 1 -run "$smoke" "${smoke_packages[@]}" || status=1
+	return "$status"
+}
+
+# with_race ARG... tests the packages in PKG under the race detector. That can crash when two threads fire timers of one
+# synctest bubble (Go 1.26; golang/go#78156), so those packages get one processor. Tier 1 runs them on all processors.
+with_race() {
+	local status=0 imports bubbles others
+	imports=$(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $PKG)
+	bubbles=$(awk '/testing\/synctest/ {print $1}' <<<"$imports")
+	others=$(awk '!/testing\/synctest/ {print $1}' <<<"$imports")
+	export CGO_ENABLED=1
+	[[ -z $bubbles ]] || go_test -race -cpu 1 "$@" $bubbles || status=1
+	[[ -z $others ]] || go_test -race "$@" $others || status=1
+	return "$status"
+}
+
+# selected [ARG...] runs what PKG, RUN and RACE select. A test that RUN names runs even if -short would skip it.
+selected() {
+	export PKG=${PKG:-./...}
+	if [[ -n ${RUN:-} ]]; then set -- -run "$RUN" "$@"; else set -- -short "$@"; fi
+	if [[ ${RACE:-0} == 1 ]]; then with_race "$@"; else go_test "$@" $PKG; fi
+}
+
+models=(./test/sim ./test/mutants ./test/records ./test/rules)
+
+clusters() {
+	local status=0
+	go_test -p 1 -skip "$smoke" $(go list ./test/... | grep -vxF "$(go list "${models[@]}" ./test/operations)") || status=1
+	go_test ./test/operations -args -kafka-tools "${SKIFF_TEST_CLIENTS:+$SKIFF_TEST_CLIENTS/java}" || status=1
+	return "$status"
+}
+
+case ${1:-} in
+--call) "${@:2}" ;;
+test)
+	if [[ -n ${PKG:-}${RUN:-} || ${RACE:-0} == 1 ]]; then
+		report selected
+		exit
+	fi
+	command -v kcat >/dev/null || echo 'kcat is not installed, so its tests are skipped; the other clients run'
+	build_skiff
+	report tier1
+	;;
+stress) report selected -failfast -count "${COUNT:-100}" ;;
+race) PKG=$(go list ./... | grep -v '/skiff/test/') report in_memory with_race ;;
+models) report go_test "${models[@]}" ;;
+clusters) build_skiff && report clusters ;;
+long | bench) suite "$1/${2:-}" ;;
+*)
+	sed -n 's/^#   //p' test/run.sh >&2
+	exit 2
+	;;
+esac
