@@ -65,6 +65,9 @@ func awaitLeader(t *testing.T, broker *skifftest.Node, old int32) int32 {
 }
 
 func TestClusterServesClientsAndIsRemoved(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	t.Parallel()
 	var servers []string
 	t.Run("test", func(t *testing.T) {
@@ -81,6 +84,9 @@ func TestClusterServesClientsAndIsRemoved(t *testing.T) {
 }
 
 func TestFaultsMoveTheLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	t.Parallel()
 	for name, fault := range map[string]struct {
 		inject, repair func(*skifftest.Node)
@@ -108,6 +114,9 @@ func TestFaultsMoveTheLeader(t *testing.T) {
 }
 
 func TestKilledControllerIsReplaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	t.Parallel()
 	c := skifftest.Start(t, skifftest.Controllers(3))
 	old := c.ActiveController()

@@ -70,6 +70,11 @@ suite() {
 	long/race) ## run the suites of test/ under the race detector (needs a C compiler)
 		CGO_ENABLED=1 report go_test -race -p 1 -timeout 60m ./test/...
 		;;
+	long/clients) ## run the Python and Java clients and Kafka's tools, as CI does (needs pip, java 17 and mvn)
+		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients) && export SKIFF_TEST_CLIENTS
+		verbose 20m TestPythonAndJavaClients ./test/security
+		verbose 20m 'TestOperationsPage/kafka|TestQuorumTool' ./test/operations
+		;;
 	long/streams) ## run a Kafka Streams word count, and check that its repartition topic is purged (needs a JDK and mvn)
 		make --no-print-directory build
 		test/conformance/streams/run.sh bin/skiff
@@ -140,15 +145,15 @@ go_test() { go test -json -trimpath -vet=off -tags "$TAGS" -shuffle=on -timeout 
 # report FUNCTION [ARG...] prints a line for each package that FUNCTION tests, then the failures and the count.
 report() { gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --raw-command -- test/run.sh --call "$@"; }
 
-# in_memory COMMAND... keeps temporary files in memory if there is room. Tests inside one process cannot observe an
-# fsync, but they would wait for thousands. Tests of real processes use the disk.
-in_memory() (
-	if [[ -z ${TMPDIR:-} && -w /dev/shm ]] && (($(df -Pk /dev/shm | awk 'NR == 2 {print $4}') > 4 << 20)); then
-		export GOTMPDIR=${GOTMPDIR:-/tmp} TMPDIR
-		TMPDIR=$(mktemp -d /dev/shm/skiff.XXXX)
-		trap 'rm -rf "$TMPDIR"' EXIT
+# go_test_in_memory keeps the files of the tests in memory if 4 GiB are free there. A test inside one process cannot
+# observe an fsync, but it would wait for thousands. Tests of real processes use the disk.
+go_test_in_memory() (
+	if [[ -w /dev/shm ]] && (($(df -Pk /dev/shm | awk 'NR == 2 {print $4}') > 4 << 20)); then
+		dir=$(mktemp -d /dev/shm/skiff.XXXX)
+		trap 'rm -rf "$dir"' EXIT
+		set -- -exec "env TMPDIR=$dir" "$@"
 	fi
-	"$@"
+	go_test "$@"
 )
 
 # build_skiff builds the binary that all tests of real processes share.
@@ -160,7 +165,7 @@ build_skiff() {
 
 tier1() {
 	local status=0
-	in_memory go_test -short -skip "$smoke" ./... || status=1
+	go_test_in_memory -short -skip "$smoke" ./... || status=1
 	go_test -p 1 -run "$smoke" "${smoke_packages[@]}" || status=1
 	return "$status"
 }
@@ -173,7 +178,7 @@ with_race() {
 	bubbles=$(awk '/testing\/synctest/ {print $1}' <<<"$imports")
 	others=$(awk '!/testing\/synctest/ {print $1}' <<<"$imports")
 	export CGO_ENABLED=1
-	[[ -z $bubbles ]] || go_test -race -cpu 1 "$@" $bubbles || status=1
+	[[ -z $bubbles ]] || go_test_in_memory -race -cpu 1 "$@" $bubbles || status=1
 	[[ -z $others ]] || go_test -race "$@" $others || status=1
 	return "$status"
 }
@@ -187,13 +192,6 @@ selected() {
 
 models=(./test/sim ./test/mutants ./test/records ./test/rules)
 
-clusters() {
-	local status=0
-	go_test -p 1 -skip "$smoke" $(go list ./test/... | grep -vxF "$(go list "${models[@]}" ./test/operations)") || status=1
-	go_test ./test/operations -args -kafka-tools "${SKIFF_TEST_CLIENTS:+$SKIFF_TEST_CLIENTS/java}" || status=1
-	return "$status"
-}
-
 case ${1:-} in
 --call) "${@:2}" ;;
 test)
@@ -206,9 +204,12 @@ test)
 	report tier1
 	;;
 stress) report selected -failfast -count "${COUNT:-100}" ;;
-race) PKG=$(go list ./... | grep -v '/skiff/test/') report in_memory with_race ;;
+race) PKG=$(go list ./... | grep -v '/skiff/test/') report with_race ;;
 models) report go_test "${models[@]}" ;;
-clusters) build_skiff && report clusters ;;
+clusters)
+	build_skiff
+	report go_test -p 1 -skip "$smoke" $(go list ./test/... | grep -vxF "$(go list "${models[@]}")")
+	;;
 long | bench) suite "$1/${2:-}" ;;
 *)
 	sed -n 's/^#   //p' test/run.sh >&2

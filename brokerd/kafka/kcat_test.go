@@ -28,6 +28,9 @@ func kcat(t *testing.T, address, stdin string, args ...string) string {
 // tryKcat runs kcat and returns its output and error.
 func tryKcat(t *testing.T, address, stdin string, args ...string) (out, said string, err error) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("runs kcat")
+	}
 	path, err := exec.LookPath("kcat")
 	if err != nil {
 		if os.Getenv("SKIFF_CI") != "" {

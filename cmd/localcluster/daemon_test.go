@@ -118,6 +118,9 @@ func options(dir string) Options {
 // begin starts `up` and stops it when the test ends.
 func begin(t *testing.T, o Options) *run {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	ctx, end := context.WithCancel(context.Background())
 	aborted, abort := context.WithCancel(context.Background())
 	r := &run{t: t, options: o, end: end, abort: abort, stdout: &lines{}, stderr: &lines{}, result: make(chan error, 1)}

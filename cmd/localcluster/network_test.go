@@ -12,6 +12,9 @@ import (
 
 // An isolated node is unreachable until it is healed. A restarted cluster keeps its addresses.
 func TestIsolatedNodeIsUnreachable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs ip")
+	}
 	if err := netns.Possible(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" && os.Geteuid() == 0 {
 			t.Fatal(err)

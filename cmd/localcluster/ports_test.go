@@ -14,6 +14,9 @@ import (
 
 // A child process holds a copy of every open socket between fork and exec. Parallel tests start processes all the time.
 func TestPickedPortsAreFreeWhileProcessesStart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	ctx, stop := context.WithCancel(t.Context())
 	var starters sync.WaitGroup
 	defer starters.Wait()

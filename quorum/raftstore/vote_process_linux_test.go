@@ -228,6 +228,9 @@ func traced(pid int) bool {
 // A node is killed at its nth write or sync during an election. The vote on its disk must name a candidate of that
 // term, and must never change within a term.
 func TestVoteIsWholeWhereverItsProcessIsKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs strace")
+	}
 	if err := exec.Command("strace", "-qq", "-o", os.DevNull, "-e", "trace=none", "true").Run(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" {
 			t.Fatalf("strace cannot trace here: %v", err)

@@ -77,6 +77,9 @@ type Scenario struct {
 // Run runs the scenario once for each kill point. It skips the test if processes cannot be traced.
 func (s Scenario) Run(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	if err := Available(); err != nil {
 		t.Skip(err)
 	}

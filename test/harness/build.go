@@ -37,9 +37,19 @@ func Main(m *testing.M) int {
 	return m.Run()
 }
 
+// SkipIfShort skips a test under -short, which starts no processes. Every function of this package that starts one
+// calls it.
+func SkipIfShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes; run it with: make test PKG=... RUN=" + t.Name())
+	}
+}
+
 // Binary returns the path of the skiff binary of this test run.
 func Binary(t testing.TB) string {
 	t.Helper()
+	SkipIfShort(t)
 	if run.build == nil {
 		t.Fatal("harness: TestMain does not call harness.Main")
 	}
@@ -53,6 +63,7 @@ func Binary(t testing.TB) string {
 // BinaryWithTag builds skiff with a build tag and returns its path. It ignores SKIFF_BIN.
 func BinaryWithTag(t testing.TB, tag string) string {
 	t.Helper()
+	SkipIfShort(t)
 	if run.build == nil {
 		t.Fatal("harness: TestMain does not call harness.Main")
 	}
@@ -61,6 +72,15 @@ func BinaryWithTag(t testing.TB, tag string) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// InstalledClients returns the directory of the "java" or "python" client libraries. It is empty unless `make ci` or
+// `make long SUITE=clients` has installed them.
+func InstalledClients(language string) string {
+	if dir := os.Getenv("SKIFF_TEST_CLIENTS"); dir != "" {
+		return filepath.Join(dir, language)
+	}
+	return ""
 }
 
 func build() (string, error) {

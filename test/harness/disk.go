@@ -54,6 +54,7 @@ func DisksPossible(fileSystem string) error {
 // NeedDisks skips the test if it cannot mount a Disk. For root with SKIFF_CI=1 it fails the test instead.
 func NeedDisks(t testing.TB, fileSystem string) {
 	t.Helper()
+	SkipIfShort(t)
 	err := DisksPossible(fileSystem)
 	if err == nil {
 		return

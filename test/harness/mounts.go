@@ -9,6 +9,7 @@ import (
 // NeedMounts skips the test if mount namespaces are unavailable. For root with SKIFF_CI=1 it fails the test instead.
 func NeedMounts(t testing.TB) {
 	t.Helper()
+	SkipIfShort(t)
 	out, err := exec.Command("unshare", "--mount", "true").CombinedOutput()
 	if err == nil {
 		return

@@ -23,6 +23,7 @@ func FreeAddress(t testing.TB) string {
 // instead.
 func NeedNamespaces(t testing.TB) {
 	t.Helper()
+	SkipIfShort(t)
 	err := netns.Possible()
 	if err == nil {
 		return

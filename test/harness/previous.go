@@ -18,6 +18,7 @@ const previousCommit = "b658a4a9e18b7e7576fa13714e501caf2edbb9ad"
 // the Git history and stores it in $TOOLS, or else in bin/tools. Call it before t.Parallel, because the build is slow.
 func PreviousBinary(t testing.TB) string {
 	t.Helper()
+	SkipIfShort(t)
 	path, err := previousBinary()
 	if err != nil {
 		t.Fatal(err)

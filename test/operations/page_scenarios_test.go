@@ -23,7 +23,7 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-var kafkaTools = flag.String("kafka-tools", "", "directory with the jars of Kafka's tools; see `make quorum-tool`")
+var kafkaTools = flag.String("kafka-tools", harness.InstalledClients("java"), "directory with the jars of Kafka's tools")
 
 // kafkaToolSection needs Java. Without -kafka-tools, a Go client sends the same requests.
 const kafkaToolSection = "Use Kafka's quorum tool"

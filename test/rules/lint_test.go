@@ -20,6 +20,9 @@ var wanted = regexp.MustCompile(`// want ((?:[a-z]+ ?)+)$`)
 // TestPlantedBreachesAreReported proves that the lint rules work. It runs the project's configuration on a module that
 // breaks them on purpose.
 func TestPlantedBreachesAreReported(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs golangci-lint")
+	}
 	linter, err := exec.LookPath("golangci-lint")
 	if err != nil {
 		skipOutsideCI(t, "golangci-lint is not on PATH (make tools installs it)")

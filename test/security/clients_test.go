@@ -124,7 +124,7 @@ func kcatApp(ctx context.Context, t *testing.T, login appLogin, topic string) st
 }
 
 func TestPythonAndJavaClients(t *testing.T) {
-	if installedClients() == "" {
+	if harness.InstalledClients("java") == "" {
 		t.Skip("`make test-clients` installs the clients and runs this test")
 	}
 	c := startSecure(t, 2)
@@ -154,18 +154,16 @@ func TestPythonAndJavaClients(t *testing.T) {
 	}
 }
 
-func installedClients() string { return os.Getenv("SKIFF_TEST_CLIENTS") }
-
 func pythonApp(library string) appClient {
 	return func(ctx context.Context, t *testing.T, login appLogin, topic string) string {
-		t.Setenv("PYTHONPATH", filepath.Join(installedClients(), "python"))
+		t.Setenv("PYTHONPATH", harness.InstalledClients("python"))
 		return runProgram(ctx, t, "", "python3", "testdata/clients/round_trip.py", library, login.server, topic, appValue, login.kcatFile)
 	}
 }
 
 func runJavaTool(ctx context.Context, t *testing.T, stdin string, args ...string) string {
 	t.Helper()
-	return runProgram(ctx, t, stdin, append([]string{"java", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(installedClients(), "java", "*")}, args...)...)
+	return runProgram(ctx, t, stdin, append([]string{"java", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(harness.InstalledClients("java"), "*")}, args...)...)
 }
 
 func javaApp(ctx context.Context, t *testing.T, login appLogin, topic string) string {

@@ -29,6 +29,9 @@ func report(t *testing.T, s *Sim, v *Violation) {
 
 // TestFreshSeeds runs random seeds.
 func TestFreshSeeds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs for a fixed time; TestSeedsHold runs fixed seeds")
+	}
 	if *seedFlag != 0 {
 		s := New(DefaultOptions(*seedFlag))
 		if v := s.Run(); v != nil {

@@ -87,9 +87,6 @@ func TestADurableTopicLosesNothingInAnyPowerCut(t *testing.T) {
 // Sessions are long, so that the paused followers stay in the ISR even on a slow machine. Otherwise the old leader
 // would be elected again and nothing would be lost.
 func TestAPlantedEarlyAcknowledgementIsFound(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds skiff again and runs a cluster")
-	}
 	t.Parallel()
 	report := torture.Run(t, torture.Options{
 		Seed: 1, For: time.Minute, StepsMax: 3, Kinds: []torture.Kind{torture.Strand},

@@ -54,6 +54,9 @@ type process struct {
 // launch starts quorumd and does not wait for it.
 func launch(t *testing.T, id int, dir, listen string, more ...string) *process {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -66,6 +66,9 @@ func dial(address string) int {
 // newNetwork creates a network, or skips the test if namespaces are unavailable. They are expected to work for root.
 func newNetwork(t *testing.T) netns.Network {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("runs ip")
+	}
 	if err := netns.Possible(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" && os.Geteuid() == 0 {
 			t.Fatal(err)
