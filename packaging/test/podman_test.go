@@ -1,4 +1,4 @@
-// Package test_test checks the files in dist/ with real tools: see `make test-image` and `make test-release`.
+// Package test_test checks the files in dist/ with real tools: see `make long SUITE=image` and `make long SUITE=release`.
 package test_test
 
 import (

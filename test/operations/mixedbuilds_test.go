@@ -140,7 +140,7 @@ func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
 // A voter that was left out of an upgrade returns with the previous build. It freezes, and the current build repairs it.
 func TestRollingUpgradeWithoutADeadVoter(t *testing.T) {
 	if *upgrades == 1 {
-		t.Skip("waits for a minute; run make upgrades")
+		t.Skip("waits for a minute; run make long SUITE=upgrades")
 	}
 	previous := harness.PreviousBinary(t)
 	t.Parallel()
@@ -170,7 +170,7 @@ func TestRollingUpgradeWithoutADeadVoter(t *testing.T) {
 // With TLS and an authorizer, the quorum checks which broker forwards a request. The previous build names itself differently.
 func TestRollingUpgradeOfASecureCluster(t *testing.T) {
 	if *upgrades == 1 {
-		t.Skip("restarts many nodes; run make upgrades")
+		t.Skip("restarts many nodes; run make long SUITE=upgrades")
 	}
 	previous := harness.PreviousBinary(t)
 	t.Parallel()

@@ -24,7 +24,7 @@ var duringElection = regexp.MustCompile(`(Timeout|NotController)Exception`)
 
 func TestQuorumToolPrintsTheSameAsForKafka(t *testing.T) {
 	if *kafkaTools == "" {
-		t.Skip("needs Java; run make quorum-tool")
+		t.Skip("needs Java; run make long SUITE=clients")
 	}
 	for name, route := range toolRoutes {
 		t.Run(name, func(t *testing.T) {

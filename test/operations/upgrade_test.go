@@ -63,7 +63,7 @@ func TestRollingUpgrade(t *testing.T) {
 // voter of the other, and a quorum of both builds is restarted and recovered.
 func TestRollingUpgradeWithinALevel(t *testing.T) {
 	if *upgrades == 1 {
-		t.Skip("restarts many nodes; run make upgrades")
+		t.Skip("restarts many nodes; run make long SUITE=upgrades")
 	}
 	previous := harness.PreviousBinary(t)
 	t.Parallel()

@@ -125,7 +125,7 @@ func kcatApp(ctx context.Context, t *testing.T, login appLogin, topic string) st
 
 func TestPythonAndJavaClients(t *testing.T) {
 	if harness.InstalledClients("java") == "" {
-		t.Skip("`make test-clients` installs the clients and runs this test")
+		t.Skip("`make long SUITE=clients` installs the clients and runs this test")
 	}
 	c := startSecure(t, 2)
 	runAppClients(t, c, map[string]appClient{"confluent-kafka": pythonApp("confluent-kafka"), "kafka-python": pythonApp("kafka-python"), "java": javaApp})

@@ -49,7 +49,7 @@ func TestScanFindingsAreReported(t *testing.T) {
 // scanPort checks the protocols, ciphers, certificate and known vulnerabilities of a port.
 func scanPort(t *testing.T, address, ca string) {
 	if *testssl == "" {
-		t.Skip("`make testssl` runs the scan")
+		t.Skip("`make long SUITE=testssl` runs the scan")
 	}
 	t.Parallel()
 	report := filepath.Join(t.TempDir(), "report.json")

@@ -31,7 +31,7 @@ func play(t *testing.T, o Options, script func(*stage)) {
 	}
 }
 
-// TestDoctorNamesWhatMakesAClientFail is what `make outages` runs.
+// TestDoctorNamesWhatMakesAClientFail is what `make long SUITE=outages` runs.
 func TestDoctorNamesWhatMakesAClientFail(t *testing.T) {
 	// The session timeout is the default, which `skiff up` lowers. All other timeouts keep their defaults too, because they
 	// decide what doctor can know after 15 s. A restarted broker soon leads again.

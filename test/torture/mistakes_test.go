@@ -15,7 +15,7 @@ var (
 	skipMistakes = flag.Int("skip-mistakes", 0, "number of mistakes to skip at the start of the script")
 )
 
-// TestClusterRecoversFromOperatorMistakes is what `make mistakes` runs.
+// TestClusterRecoversFromOperatorMistakes is what `make long SUITE=mistakes` runs.
 func TestClusterRecoversFromOperatorMistakes(t *testing.T) {
 	t.Parallel()
 	o := torture.MistakeOptions{Seed: 1, Count: 3, Longest: 3 * time.Second}

@@ -23,7 +23,7 @@ import (
 	"github.com/skiffmq/skiff/test/records"
 )
 
-var absence = flag.Duration("absence", 6*time.Second, "how long the only complete copy stays away; `make power-cuts` exceeds five minutes")
+var absence = flag.Duration("absence", 6*time.Second, "how long the only complete copy stays away; `make long SUITE=power-cuts` exceeds five minutes")
 
 // room is a run with one quorum node, whose nodes can lose power. Its own topics have one partition. The topics of the
 // load and the prober are durable, so they must lose nothing either.

@@ -172,7 +172,7 @@ func (r *Report) WriteMarkdown(path string) error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Torture, seed %d, %.0f s: %s\n\n", r.Seed, r.Seconds, conclusion)
-	fmt.Fprintf(&b, "`make torture SECONDS=%.0f SEED=%d%s`, %s, skiff %s, %d CPUs.\n\n", r.Seconds, r.Seed, r.asked, r.began.UTC().Format(time.RFC3339), r.Version, r.CPUs)
+	fmt.Fprintf(&b, "`make long SUITE=torture DURATION=%.0f SEED=%d%s`, %s, skiff %s, %d CPUs.\n\n", r.Seconds, r.Seed, r.asked, r.began.UTC().Format(time.RFC3339), r.Version, r.CPUs)
 	fmt.Fprintf(&b, "```json\n%s\n```\n\n", r.Summary())
 	if !r.OK() {
 		fmt.Fprintf(&b, "```\n%s```\n\n", r.Shown())

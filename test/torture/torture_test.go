@@ -51,11 +51,11 @@ func asked() []torture.Kind {
 	return list
 }
 
-// TestNothingAcknowledgedIsLostUnderTorture is what `make verify` and `make torture` run.
+// TestNothingAcknowledgedIsLostUnderTorture is what `make verify` and `make long SUITE=torture` run.
 func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	t.Parallel()
 	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
-	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f SECURE=%t DURABLE=%t", seed, duration(), seed, duration().Seconds(), *secure, *durable)
+	t.Logf("seed %d, %v of faults; again: make long SUITE=torture SEED=%d DURATION=%.0f SECURE=%t DURABLE=%t", seed, duration(), seed, duration().Seconds(), *secure, *durable)
 	report := torture.Run(t, torture.Options{Seed: seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable})
 	t.Logf("summary: %s", report.Summary())
 	if *out != "" {
@@ -73,7 +73,7 @@ func TestADurableTopicLosesNothingInAnyPowerCut(t *testing.T) {
 	harness.NeedDisks(t, harness.Ext4)
 	t.Parallel()
 	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
-	// Four steps deal every card once. The test of all faults is longer: make torture DURABLE=1.
+	// Four steps deal every card once. The test of all faults is longer: make long SUITE=torture DURABLE=1.
 	report := torture.Run(t, torture.Options{Seed: seed, For: time.Minute, StepsMax: 4, Durable: true, Kinds: []torture.Kind{torture.PowerCut, torture.Blackout}})
 	t.Logf("summary: %s", report.Summary())
 	if !report.OK() {

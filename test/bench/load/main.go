@@ -18,7 +18,7 @@
 //	load compare < results.json
 //
 // Results are comparable only if the clusters ran on the same machine, one at a time, and the JVM was warmed up.
-// `make bench-brokers` takes care of that.
+// `make bench SUITE=brokers` takes care of that.
 package main
 
 import (
