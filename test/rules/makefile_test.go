@@ -1,6 +1,7 @@
 package rules_test
 
 import (
+	"go/ast"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -79,8 +80,10 @@ func TestEveryMentionedMakeCommandExists(t *testing.T) {
 func TestRunScriptNamesTestsThatExist(t *testing.T) {
 	tests := map[string]bool{}
 	for _, s := range parseSources(t) {
-		for _, name := range s.functionNames() {
-			tests[name] = true
+		for _, declaration := range s.file.Decls {
+			if f, ok := declaration.(*ast.FuncDecl); ok {
+				tests[f.Name.Name] = true
+			}
 		}
 	}
 	for _, name := range namesIn(t, "test/run.sh", regexp.MustCompile(`[\s'](Test[A-Z]\w+)`)) {
