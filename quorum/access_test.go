@@ -85,6 +85,7 @@ func (q *tlsQuorum) allow(user string, op authorizer.Operation, resource authori
 }
 
 func TestAClientCertificateOpensNoMethod(t *testing.T) {
+	t.Parallel()
 	for _, settings := range []access.Settings{{}, {Enabled: true, AllowIfNoACL: true, AuditOnly: true}} {
 		bubble(t, func(t *testing.T) {
 			q := newTLSQuorum(t, 1, "required", settings)
@@ -103,6 +104,7 @@ func TestAClientCertificateOpensNoMethod(t *testing.T) {
 }
 
 func TestANodeSpeaksOnlyForItself(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		broker, controller := q.connect(q.as(pki.Broker(2))), q.connect(q.as(pki.Controller(2)))
@@ -127,6 +129,7 @@ func TestANodeSpeaksOnlyForItself(t *testing.T) {
 }
 
 func TestACLsApplyOnTheQuorumPort(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
 		alice := q.connect(q.as(pki.Client("alice")))
@@ -160,6 +163,7 @@ func TestACLsApplyOnTheQuorumPort(t *testing.T) {
 }
 
 func TestOnlyABrokerCanNameAnotherUser(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
 		q.allow("alice", authorizer.Describe, authorizer.Cluster())
@@ -185,6 +189,7 @@ func TestOnlyABrokerCanNameAnotherUser(t *testing.T) {
 
 // gRPC buffers a whole request before it can be authorized, so the connection itself must be limited (I20).
 func TestAClientCertificateCannotFillTheMemory(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		for user, want := range map[string]codes.Code{"alice": codes.Unavailable, "admin": codes.InvalidArgument} {
@@ -207,6 +212,7 @@ func TestAClientCertificateCannotFillTheMemory(t *testing.T) {
 
 // The request is malformed, so decoding it would fail with the code Internal.
 func TestRequestsWithoutAnyRightAreNotDecoded(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
 		alice, malformed := q.connect(q.as(pki.Client("alice"))), &emptypb.Empty{}
@@ -222,6 +228,7 @@ func TestRequestsWithoutAnyRightAreNotDecoded(t *testing.T) {
 
 // The metadata stream would otherwise deliver the passwords that an operator sets after a break-in.
 func TestAStreamEndsWithItsACL(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
 		q.allow("alice", authorizer.ClusterAction, authorizer.Cluster())
@@ -242,6 +249,7 @@ func TestAStreamEndsWithItsACL(t *testing.T) {
 }
 
 func TestDeniedCertificateCannotStopTheController(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		img := q.Active().Image()

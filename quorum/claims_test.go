@@ -124,6 +124,7 @@ func (s *stage) wantAbsent(broker int32, answer <-chan error) {
 // A deposed controller's proposal must have no effect, whether its node is a follower or the leader again when it
 // reaches Raft.
 func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
+	t.Parallel()
 	t.Run("its node follows", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			s := newStage(t, nil)
@@ -174,6 +175,7 @@ func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 
 // The node is re-elected with no other claim in between. Only the epoch marks its earlier proposal as stale (I2).
 func TestLeadershipLostAndWonAtOnce(t *testing.T) {
+	t.Parallel()
 	for name, coalesced := range map[string]bool{"two hints": false, "one hint": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -220,6 +222,7 @@ func newDeepStage(t *testing.T) *stage {
 // The first of two entries is lost, and a new claim in the same term takes its offset. The second entry then has the
 // right epoch and first offset. Only its claim offset marks it as stale (I2).
 func TestSecondEntryOfALostClaimIsDropped(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		s := newDeepStage(t)
 		n := s.Active()
@@ -242,6 +245,7 @@ func TestSecondEntryOfALostClaimIsDropped(t *testing.T) {
 // The first of two entries is lost, and the second reaches the log. Its epoch and claim are right. Only its first
 // offset shows that its predecessor is missing (I2).
 func TestEntryAfterALostOneIsDropped(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		s := newDeepStage(t)
 		n := s.Active()
@@ -259,6 +263,7 @@ func TestEntryAfterALostOneIsDropped(t *testing.T) {
 
 // A new leader is deposed before it learns whether its claim was committed.
 func TestClaimThatDiesHalfWay(t *testing.T) {
+	t.Parallel()
 	t.Run("it is in its own log only", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			s := newStage(t, nil)
@@ -312,6 +317,7 @@ func TestClaimThatDiesHalfWay(t *testing.T) {
 // One follower needs a snapshot over a slow link, and the other's disk hangs. Nothing commits until one recovers, and
 // waiting callers get accurate results.
 func TestFollowerRestoresWhileTheOtherStalls(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		disks := map[int32]*quorum.Disk{}
 		s := newStage(t, func(cfg *quorum.Config) {
@@ -357,6 +363,7 @@ func TestFollowerRestoresWhileTheOtherStalls(t *testing.T) {
 
 // The leader stops, gracefully or not, with 64 calls in flight.
 func TestShutdownUnderLoadReturnsAccurateResults(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		disk := &quorum.Disk{} // without a disk delay, the busy callers would keep virtual time from advancing
 		s := newStage(t, disk.Under)
@@ -389,6 +396,7 @@ var faultSeeds = flag.Uint("faults.seeds", 1, "number of fault sequences for Tes
 // Callers use every node during partitions, kills, restarts, transfers and slow disks. The seed fixes the order of the
 // faults, but not goroutine scheduling.
 func TestOneHistoryUnderManyFaults(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(*faultSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { manyFaults(t, rand.New(rand.NewPCG(seed, 88))) })

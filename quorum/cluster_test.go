@@ -54,6 +54,7 @@ func bubble(t *testing.T, f func(t *testing.T)) {
 }
 
 func TestThreeNodesElectClaimAndCommit(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -68,6 +69,7 @@ func TestThreeNodesElectClaimAndCommit(t *testing.T) {
 
 // A partitioned leader's decision never takes effect, and its caller gets an error (I4, I21).
 func TestDeposedLeadersDecisionIsInvisible(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		old := c.Active()
@@ -95,6 +97,7 @@ func TestDeposedLeadersDecisionIsInvisible(t *testing.T) {
 
 // An entry from an old claim changes nothing if it is committed under a new one (I2, I21).
 func TestLateProposalOfAnOldClaimIsDropped(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -155,6 +158,7 @@ func restart(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node) {
 }
 
 func TestRestartedFollowerCatchesUp(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -171,6 +175,7 @@ func TestRestartedFollowerCatchesUp(t *testing.T) {
 
 // TestCrashedLeaderIsReplaced kills each leader in turn and starts it again.
 func TestCrashedLeaderIsReplaced(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		for i := range int32(6) {
@@ -186,6 +191,7 @@ func TestCrashedLeaderIsReplaced(t *testing.T) {
 
 // A restart of all nodes keeps the metadata and raises the controller epoch.
 func TestWholeQuorumRestarts(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -207,6 +213,7 @@ func TestWholeQuorumRestarts(t *testing.T) {
 
 // TestTerminatedLeaderHandsOver: on SIGTERM a leader gives leadership to a peer, faster than an election.
 func TestTerminatedLeaderHandsOver(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
@@ -223,6 +230,7 @@ func TestTerminatedLeaderHandsOver(t *testing.T) {
 }
 
 func TestTerminatedSingleVoterEndsAtOnce(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		start := time.Now()
@@ -239,6 +247,7 @@ func TestTerminatedSingleVoterEndsAtOnce(t *testing.T) {
 
 // TestEveryCallerIsAnsweredAtShutdown: with 64 callers in flight the node stops; every call returns by its deadline.
 func TestEveryCallerIsAnsweredAtShutdown(t *testing.T) {
+	t.Parallel()
 	const rounds, callers, deadline = 20, 64, 5 * time.Second
 	for round := range rounds {
 		bubble(t, func(t *testing.T) {
@@ -277,6 +286,7 @@ func TestEveryCallerIsAnsweredAtShutdown(t *testing.T) {
 
 // This tests the proposer directly, because some of Raft's futures never complete at shutdown.
 func TestEveryProposalIsAnsweredAtShutdown(t *testing.T) {
+	t.Parallel()
 	const rounds, proposals = 20, 64
 	for round := range rounds {
 		bubble(t, func(t *testing.T) {
@@ -304,6 +314,7 @@ func TestEveryProposalIsAnsweredAtShutdown(t *testing.T) {
 
 // After a failed write the node writes nothing more and exits with code 70.
 func TestFailedWriteStopsTheNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		disks := map[int32]*quorum.Disk{}
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
@@ -331,6 +342,7 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 
 // A poison entry passes the guard but cannot be applied (I3).
 func TestPoisonEntryEndsTheLeaderAndFreezesAFollower(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -377,6 +389,7 @@ func TestPoisonEntryEndsTheLeaderAndFreezesAFollower(t *testing.T) {
 // A deposed leader has uncommitted entries, and the others have compacted their logs past the point of divergence. Raft
 // alone would never converge after sending the snapshot.
 func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
 		history := c.Watch()
@@ -426,6 +439,7 @@ func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 
 // A directory restored from an old backup lacks committed entries. Its vote could elect a leader without them.
 func TestNodeThatLostWhatItAcknowledgedIsKeptOut(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -460,6 +474,7 @@ func TestNodeThatLostWhatItAcknowledgedIsKeptOut(t *testing.T) {
 
 // hashicorp/raft would panic here. The node must instead exit with code 70 and a one-line cause.
 func TestTermThatCannotBeWrittenEndsTheNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		disks := map[int32]*quorum.Disk{}
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {

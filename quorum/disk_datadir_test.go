@@ -15,6 +15,7 @@ import (
 // A node must exit if its data directory is deleted, moved or partly deleted. This applies to leaders, followers and
 // uninitialised nodes.
 func TestNodeWithoutItsDirectoryEnds(t *testing.T) {
+	t.Parallel()
 	takeAway := map[string]func(n *quorumtest.Node) error{
 		"deleted": func(n *quorumtest.Node) error { return os.RemoveAll(n.Dir) },
 		"moved":   func(n *quorumtest.Node) error { return os.Rename(n.Dir, n.Dir+".lost") },

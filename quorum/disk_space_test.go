@@ -42,6 +42,7 @@ func hasReserve(n *quorumtest.Node) bool {
 
 // The leader must choose the voter with free space, not the one whose disk is also full.
 func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, free := newWithFreeSpace(t)
 		leader := c.Active()
@@ -66,6 +67,7 @@ func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
 
 // With all disks nearly full, the leader accepts only deletions until space is freed.
 func TestLeaderAcceptsOnlyDeletionsWhenAllDisksAreFull(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, free := newWithFreeSpace(t)
 		leader := c.Active()

@@ -30,6 +30,7 @@ func newOnDisks(t *testing.T) (*quorumtest.Cluster, map[int32]*quorum.Disk) {
 // A leader with a hung disk would keep sending heartbeats and never commit. It must exit with code 70, so that another
 // node takes over.
 func TestLeaderWhoseDiskHangsEnds(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		leader := c.Active()
@@ -64,6 +65,7 @@ func TestLeaderWhoseDiskHangsEnds(t *testing.T) {
 
 // The follower reports the stall and recovers with its disk. The quorum is unaffected.
 func TestFollowerWhoseDiskHangsIsNotReady(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		leader := c.Active()
@@ -85,6 +87,7 @@ func TestFollowerWhoseDiskHangsIsNotReady(t *testing.T) {
 
 // SIGTERM stops a follower even if its store hangs.
 func TestNodeWhoseDiskHangsStopsInTime(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		slow := c.Others(c.Active())[0]
@@ -104,6 +107,7 @@ func TestNodeWhoseDiskHangsStopsInTime(t *testing.T) {
 
 // Slow writes below the watchdog's limit must not stop any node.
 func TestSlowDiskIsNoStall(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		for _, d := range disks {
@@ -126,6 +130,7 @@ func TestSlowDiskIsNoStall(t *testing.T) {
 // One write outlasts the lease, and two outlast the normal election timeout. The leader must stay, and failover must
 // still work.
 func TestVerySlowDiskKeepsItsLeaderAndElectsAnother(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		for _, d := range disks {

@@ -38,6 +38,7 @@ func TestWatchdogCountsTicksOfOneOperation(t *testing.T) {
 
 // A ticker drops missed ticks, so a pause of any length counts as one tick.
 func TestPauseOfTheProcessIsNoStall(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ticker := time.NewTicker(stallTick)
 		defer ticker.Stop()

@@ -16,6 +16,7 @@ const electionTimeout = 500 * time.Millisecond
 // The followers see the leader's connections close and its port refuse. The one with the lowest id takes over well
 // within an election timeout.
 func TestKilledLeaderIsReplacedBeforeATimeout(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		for round := range int32(9) {
@@ -40,6 +41,7 @@ func TestKilledLeaderIsReplacedBeforeATimeout(t *testing.T) {
 // The first follower lacks an entry and cannot win. The second denies its vote and takes over, although the term has
 // advanced.
 func TestSecondTakesOverWhenTheFirstIsBehind(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -72,6 +74,7 @@ func TestSecondTakesOverWhenTheFirstIsBehind(t *testing.T) {
 // The first follower requests votes before the second has noticed the failure. The term therefore advances before the
 // second suspects the leader.
 func TestSecondTakesOverWhenTheFirstIsBehindAndQuicker(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		mustRegister(t, c, 1)
@@ -99,6 +102,7 @@ func TestSecondTakesOverWhenTheFirstIsBehindAndQuicker(t *testing.T) {
 
 // With five voters, the leader dies while the first follower in line is already down.
 func TestNextTakesOverWhenTheFirstIsDeadToo(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 5, nil)
 		c.AwaitSame()
@@ -115,6 +119,7 @@ func TestNextTakesOverWhenTheFirstIsDeadToo(t *testing.T) {
 
 // Closed connections must not cause an election unless the leader's port also refuses.
 func TestLostConnectionAloneCausesNoElection(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
@@ -137,6 +142,7 @@ func TestLostConnectionAloneCausesNoElection(t *testing.T) {
 
 // Stopping the leader gracefully advances the term by exactly one. Stopping a follower does not change it.
 func TestGracefulStopCausesNoExtraElection(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		for range 10 {
@@ -168,6 +174,7 @@ func TestGracefulStopCausesNoExtraElection(t *testing.T) {
 
 // Every change that the killed leader acknowledged must be in its successor's metadata.
 func TestAcknowledgedChangesSurviveAKilledLeader(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		disk := &quorum.Disk{} // without a disk delay, the busy callers would keep virtual time from advancing
 		disk.Slow(time.Millisecond)
@@ -200,6 +207,7 @@ func TestAcknowledgedChangesSurviveAKilledLeader(t *testing.T) {
 }
 
 func TestOnlyVoterLeadsWithoutATimeout(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		only := c.Active()

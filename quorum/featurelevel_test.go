@@ -50,6 +50,7 @@ func awaitMetaVersion(c *quorumtest.Cluster, want uint32) {
 }
 
 func TestNothingAboveTheLevelIsWritten(t *testing.T) {
+	t.Parallel()
 	// This decision has a planted fault: it does not check the level.
 	careless := func(_ *fsm.Image, env *controller.Env, r *metadatav1.QuorumVoter) controller.Decision[struct{}] {
 		records := []*metadatav1.Record{{Kind: &metadatav1.Record_QuorumVoter{QuorumVoter: r}}}
@@ -76,6 +77,7 @@ func TestNothingAboveTheLevelIsWritten(t *testing.T) {
 }
 
 func TestLevelIsRaisedWithoutADeadVoter(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		if err := initAtLevel(t, c, fsm.Level1); err != nil {

@@ -12,6 +12,7 @@ import (
 // With 1,000 idle connections open, other clients are still served within a second. That includes clients with the
 // flood's IP address, as in a local cluster.
 func TestAFloodLeavesTheQuorumPortToOthers(t *testing.T) {
+	t.Parallel()
 	const established = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00" // the HTTP/2 preface without a request
 	says := []string{"", "PR", "PRI * HTTP/2.0", established, "\xf5SRP\x00\x01"}
 	bubble(t, func(t *testing.T) {

@@ -89,6 +89,7 @@ func registerMany(t *testing.T, c *quorumtest.Cluster, from, count int32) {
 
 // A broker that has fallen behind the feed catches up from the history, without a snapshot.
 func TestLaggingBrokerCatchesUpFromTheHistory(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { quorum.SmallFeed(cfg, 4) })
 		registerMany(t, c, 100, 100) // make a snapshot larger than the missed entries
@@ -117,6 +118,7 @@ func TestLaggingBrokerCatchesUpFromTheHistory(t *testing.T) {
 
 // The node's history lacks the entries that the broker missed.
 func TestBrokerBehindAHoleIsGivenASnapshot(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 			quorum.SmallFeed(cfg, 4)

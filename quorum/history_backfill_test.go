@@ -66,6 +66,7 @@ func wantWhole(t *testing.T, got, want *quorumtest.Node) {
 
 // A node that caught up from a snapshot backfills the skipped entries, even across a restart.
 func TestHoleOfTheHistoryIsFilledFromAPeer(t *testing.T) {
+	t.Parallel()
 	for _, restarted := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
 			c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
@@ -150,6 +151,7 @@ func forge(t *testing.T, n *quorumtest.Node, broker int32) {
 
 // Each peer has only a part of the missing entries.
 func TestPeersFillAHoleTogether(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 			cfg.TrailingBytes = 1
@@ -202,6 +204,7 @@ func TestPeersFillAHoleTogether(t *testing.T) {
 
 // Forged entries are rejected. The hole stays, with a reason, until a correct peer is available.
 func TestFalseEntriesAreRefused(t *testing.T) {
+	t.Parallel()
 	// A forged entry is caught by the next entry's digest or, if it is the last, by the final check.
 	for _, broker := range []int32{15, 19} {
 		bubble(t, func(t *testing.T) {
@@ -230,6 +233,7 @@ func TestFalseEntriesAreRefused(t *testing.T) {
 
 // A read detects the damage, and backfill repairs it.
 func TestDamagedHistoryHeals(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.History.MaxBytes = 24_000 })
 		for broker := range int32(40) {
@@ -262,6 +266,7 @@ func TestDamagedHistoryHeals(t *testing.T) {
 
 // TestUnfillableHoleIsReported: no peer keeps a history.
 func TestUnfillableHoleIsReported(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 			cfg.TrailingBytes = 1
@@ -368,6 +373,7 @@ func asOfOffset(offset int64) *quorumv1.AsOf {
 }
 
 func TestTheHistorySurvivesTheReplacementOfEveryNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, func(cfg *quorum.Config) {
 			cfg.TrailingBytes = 1
@@ -394,6 +400,7 @@ func TestTheHistorySurvivesTheReplacementOfEveryNode(t *testing.T) {
 }
 
 func TestTheHistoryDoesNotDelayTheRepairOfAFailedVoter(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, quorum.NeverFills)
 		n := c.Others(c.Active())[0]
@@ -409,6 +416,7 @@ func TestTheHistoryDoesNotDelayTheRepairOfAFailedVoter(t *testing.T) {
 
 // A new controller finds the same state if its predecessor failed between the two steps of a replacement.
 func TestTheHistoryDoesNotDelayTheThirdVoter(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, quorum.NeverFills)
 		failed := c.Others(c.Active())[0]

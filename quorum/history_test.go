@@ -32,6 +32,7 @@ func metricOf(t *testing.T, r *prometheus.Registry, name string) float64 {
 
 // Entries must be in the history's files before Raft compacts them, so that a crash cannot lose them.
 func TestSnapshotWaitsForTheHistory(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
 		n := c.Nodes[0]
@@ -64,6 +65,7 @@ func TestSnapshotWaitsForTheHistory(t *testing.T) {
 // A power cut loses the unsynced end of the history. The Raft log still has those entries, because snapshots wait for
 // the sync.
 func TestHistoryThatLostItsEndIsMendedFromTheLog(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
 		n := c.Nodes[0]
@@ -114,6 +116,7 @@ func breakHistory(t *testing.T, n *quorumtest.Node) (mend func()) {
 
 // Snapshots wait for a failing history only until the log is too large. The metrics show both phases.
 func TestBrokenHistoryDelaysSnapshotsWithinABound(t *testing.T) {
+	t.Parallel()
 	for name, patient := range map[string]bool{"little log": true, "much log": false} {
 		t.Run(strings.ReplaceAll(name, " ", "_"), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -91,6 +91,7 @@ func wantKafkaError(t *testing.T, what string, got, want error) {
 }
 
 func TestKafkaClientsChangeTheVotersWithoutABroker(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
@@ -122,6 +123,7 @@ func TestKafkaClientsChangeTheVotersWithoutABroker(t *testing.T) {
 }
 
 func TestAWaitingKafkaRequestDoesNotDelayAStop(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		learner := c.AddLearner(104)
@@ -147,6 +149,7 @@ func TestAWaitingKafkaRequestDoesNotDelayAStop(t *testing.T) {
 
 // A recovery replaces the member without a restart. A monitor that kept its connection would see the old one for ever.
 func TestARecoveryClosesKafkaConnections(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
@@ -170,6 +173,7 @@ func TestARecoveryClosesKafkaConnections(t *testing.T) {
 }
 
 func TestKafkaRequestsNeedTheRightsOfTheirGRPCMethods(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true, AllowIfNoACL: true})
 		added, alice := q.Add(102), q.dialKafka("alice")
@@ -204,6 +208,7 @@ func TestKafkaRequestsNeedTheRightsOfTheirGRPCMethods(t *testing.T) {
 
 // ApiVersions needs no right. Without a limit, 200 such connections keep Raft from the processors until the leader steps down.
 func TestPipelinedKafkaRequestsAreServedSlowly(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		const requests = 200
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
@@ -224,6 +229,7 @@ func TestPipelinedKafkaRequestsAreServedSlowly(t *testing.T) {
 }
 
 func TestOtherKafkaClientsAreClosedAndLogged(t *testing.T) {
+	t.Parallel()
 	const needsBroker = "point the client at a broker"
 	apiVersions := string(wire.FormatRequest(&kmsg.ApiVersionsRequest{}, "test", 1))
 	for name, tc := range map[string]struct{ sends, logs string }{

@@ -24,6 +24,7 @@ func rejectedRequest(t *testing.T, n *quorumtest.Node) error {
 }
 
 func TestRequestsThatChangeNothingDoNotGrowTheLog(t *testing.T) {
+	t.Parallel()
 	for _, voters := range []int{1, 3} {
 		t.Run(fmt.Sprintf("%d voters", voters), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -58,6 +59,7 @@ func TestRequestsThatChangeNothingDoNotGrowTheLog(t *testing.T) {
 
 // Responses to earlier heartbeats still arrive after the cut, as they do for a leader that wakes from a pause.
 func TestLateHeartbeatResponsesDoNotProveLeadership(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)

@@ -53,6 +53,7 @@ func mustRefuseTransfer(t *testing.T, c *quorumtest.Cluster, leader *quorumtest.
 }
 
 func TestTransferToAnUnreachableNodeDelaysNoWrite(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(*quorumtest.Cluster, *quorumtest.Node){
 		"dead": (*quorumtest.Cluster).Crash, "cut off": (*quorumtest.Cluster).Isolate,
 	} {
@@ -72,6 +73,7 @@ func TestTransferToAnUnreachableNodeDelaysNoWrite(t *testing.T) {
 
 // The target's disk hangs, so it responds to heartbeats but stores no entries.
 func TestTransferToANodeThatIsBehindDelaysNoWrite(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		awaitRegistered(c)
@@ -86,6 +88,7 @@ func TestTransferToANodeThatIsBehindDelaysNoWrite(t *testing.T) {
 }
 
 func TestTransferToALearnerIsRefused(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		leader, learner := c.Active(), c.Add(104)
@@ -99,6 +102,7 @@ func TestTransferToALearnerIsRefused(t *testing.T) {
 
 // A frozen node stores entries and responds like a healthy one, but it cannot act as the controller.
 func TestTransferNeverChoosesAFrozenNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
@@ -124,6 +128,7 @@ func TestTransferNeverChoosesAFrozenNode(t *testing.T) {
 
 // In an idle quorum a voter that has just died has as many entries as a live one, so Raft's own choice may be the dead one.
 func TestTransferWithoutATargetSkipsADeadVoter(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
@@ -139,6 +144,7 @@ func TestTransferWithoutATargetSkipsADeadVoter(t *testing.T) {
 }
 
 func TestTargetThatGoesSilentDuringATransferDelaysWritesBriefly(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
@@ -182,6 +188,7 @@ func TestLeaderWithAStuckTransferExits(t *testing.T) {
 
 // A rolling restart: the second follower stops as soon as the first one is back. Raft's backoff has grown to 10 s by then.
 func TestReturningFollowerGetsEntriesAtOnce(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		others := c.Others(c.Active())
@@ -197,6 +204,7 @@ func TestReturningFollowerGetsEntriesAtOnce(t *testing.T) {
 // The target of a transfer raises its term and dies before it can request a vote. After its restart it rejects the
 // leader's heartbeats, but these responses still renew the leader's lease.
 func TestFollowerThatReturnsWithAHigherTermRejoins(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)

@@ -16,6 +16,7 @@ import (
 // a failed append as a log mismatch: the leader would step back one entry each time, down to the first snapshot, and
 // replication would be stuck there.
 func TestFollowerComesBackAfterItsDiskWasFull(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		leader := c.Active()
@@ -46,6 +47,7 @@ func TestFollowerComesBackAfterItsDiskWasFull(t *testing.T) {
 // The first leader is partitioned before it replicates its first entry. Its log then shares nothing with the new
 // leader's except the initial snapshot.
 func TestLogThatDiffersFromTheFirstEntryIsReplaced(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		slow := &quorum.Disk{} // the first leader is cut off while it writes
 		slow.Slow(100 * time.Millisecond)
@@ -94,6 +96,7 @@ func leaderOf(c *quorumtest.Cluster) *quorumtest.Node {
 // A deposed leader with uncommitted entries receives a snapshot beyond its log. It must delete the entries, or it could
 // replicate them if it leads again.
 func TestLogThatEndsBeforeTheSnapshotIsRemoved(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
 		c.AwaitSame()
@@ -130,6 +133,7 @@ func TestLogThatEndsBeforeTheSnapshotIsRemoved(t *testing.T) {
 
 // Raft writes its term at startup. If that write fails, the node must exit without a panic or a hang.
 func TestStartOnADiskThatCannotBeWrittenEnds(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
 		n := c.Nodes[0]

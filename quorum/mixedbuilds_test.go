@@ -12,6 +12,7 @@ import (
 )
 
 func TestNewClusterUsesTheNewestDigestWhileAVoterIsDown(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		c.Init()
@@ -24,6 +25,7 @@ func TestNewClusterUsesTheNewestDigestWhileAVoterIsDown(t *testing.T) {
 }
 
 func TestFeatureUpgradeNeedsEveryVoterRegistered(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		c.Init()

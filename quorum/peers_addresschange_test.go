@@ -35,6 +35,7 @@ func awaitRegistered(c *quorumtest.Cluster) {
 
 // A node that restarts at a new address registers it with the controller.
 func TestMovedNodeReturnsByItself(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
@@ -57,6 +58,7 @@ func TestMovedNodeReturnsByItself(t *testing.T) {
 // The moved node lags, so only the other survivor can win. It needs the moved node's vote, and therefore its new
 // address.
 func TestMovedNodeReturnsWhenTheLeaderIsGone(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
@@ -77,6 +79,7 @@ func TestMovedNodeReturnsWhenTheLeaderIsGone(t *testing.T) {
 
 // TestAllNodesMoveAtOnce: each is configured with the new addresses, as after a change of all host names.
 func TestAllNodesMoveAtOnce(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		var bootstrap []string
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.Bootstrap = bootstrap })
@@ -98,6 +101,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 // A container's host name resolves only inside it. The node falls back to the address given to init and, after a move,
 // to its local IP address.
 func TestGuessedHostNameIsReplacedByOneThatWorks(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 			cfg.Advertised = quorum.Endpoint{Host: fmt.Sprintf("container%d", cfg.NodeID), HostGuessed: true}
@@ -121,6 +125,7 @@ func TestGuessedHostNameIsReplacedByOneThatWorks(t *testing.T) {
 // An unreachable address is never registered, and the node's status reports it. The node keeps serving under the
 // address given to init.
 func TestAddressThatDoesNotWorkIsNamed(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.Advertised.Host = "wrong" })
 		for _, n := range c.Nodes {
@@ -148,6 +153,7 @@ func TestAddressThatDoesNotWorkIsNamed(t *testing.T) {
 
 // --peer may point to a local tunnel, so it must not be advertised to brokers or tools.
 func TestOverriddenAddressIsForDialingOnly(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		var tunneled atomic.Int32
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
@@ -186,6 +192,7 @@ func TestOverriddenAddressIsForDialingOnly(t *testing.T) {
 
 // Another program listens at the leader's old address. Only the address that the leader used last shows that it is dead.
 func TestKilledLeaderThatHadMovedIsReplacedBeforeATimeout(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 			cfg.Peers = map[int32]string{101: "old:1", 102: "old:1", 103: "old:1"}
@@ -315,6 +322,7 @@ func TestQuorumFormsWhenItsNamesAppear(t *testing.T) {
 // The nodes move one by one, and two of them restart. Their addresses are only in entries that need a leader to be
 // applied.
 func TestAddressesAreReadFromTheUnappliedLog(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		for _, n := range c.Nodes {
@@ -334,6 +342,7 @@ func TestAddressesAreReadFromTheUnappliedLog(t *testing.T) {
 
 // No node knows the new address of another. Announcing one node's address to the others is enough.
 func TestAnnounceReconnectsNodesThatCannotFindEachOther(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		moveAll(c)

@@ -102,6 +102,7 @@ func (i *impostor) replace(t *testing.T, c *quorumtest.Cluster, n *quorumtest.No
 
 // The two other nodes meet the impostor with a leader, without one, and just after a restart.
 func TestARegisteredFalseAddressStopsNoNode(t *testing.T) {
+	t.Parallel()
 	for _, attack := range []string{"successor", "exclusion"} {
 		t.Run(attack, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -133,6 +134,7 @@ func TestARegisteredFalseAddressStopsNoNode(t *testing.T) {
 
 // No address that an operator gave still works, so the exclusion needs the proof.
 func TestRemovedNodeExitsAfterTheOthersHaveMoved(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		for _, n := range c.Nodes[:2] {

@@ -10,6 +10,7 @@ import (
 )
 
 func TestPersistentRegistrationFailureWarnsOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		node := &local{

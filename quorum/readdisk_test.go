@@ -55,6 +55,7 @@ func sameContents(t *testing.T, before, after map[string]string) {
 }
 
 func TestDiskOfAStoppedNodeIsRead(t *testing.T) {
+	t.Parallel()
 	bubble(t, readStoppedNode)
 }
 
@@ -89,6 +90,7 @@ func readStoppedNode(t *testing.T) {
 }
 
 func TestDiskWithoutASnapshotOrALog(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		mustRegister(t, c, 1)

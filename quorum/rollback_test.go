@@ -10,6 +10,7 @@ import (
 
 // Raft rejects barriers during a transfer. If the transfer fails, the node still leads, so it must still check for a rollback.
 func TestRollbackCheckOutlastsAFailedTransfer(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)

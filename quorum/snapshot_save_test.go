@@ -48,6 +48,7 @@ func fill(t *testing.T, c *quorumtest.Cluster) {
 
 // Followers can save snapshots too. Changes during the transfer must not affect the result.
 func TestEveryNodeSavesTheSameSnapshot(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		fill(t, c)
@@ -99,6 +100,7 @@ func (w *stalledWriter) Write(p []byte) (int, error) {
 
 // Stalled receivers are limited in number and disconnected within a minute.
 func TestReceiversThatDoNotReadAreFewAndCutOff(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		fill(t, c)
@@ -134,6 +136,7 @@ func TestReceiversThatDoNotReadAreFewAndCutOff(t *testing.T) {
 
 // An interrupted save returns an error, unless the whole snapshot had already reached the receiver's buffer.
 func TestSaveIsCutByTheNetworkOrTheCaller(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		fill(t, c)
@@ -176,6 +179,7 @@ func (w *cuttingWriter) Write(p []byte) (int, error) {
 }
 
 func TestAnEmptyNodeSavesNothing(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
 		_, err := toolOf(t, c).SaveSnapshot(t.Context(), c.Nodes[0].Addr, io.Discard, nil)

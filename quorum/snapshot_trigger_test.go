@@ -11,6 +11,7 @@ import (
 
 // After the log is compacted, a node restarts from its snapshot with the same image (I1, I5).
 func TestARestartGoesOnFromTheSnapshot(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
 		for round := range int32(3) {
@@ -40,6 +41,7 @@ func TestARestartGoesOnFromTheSnapshot(t *testing.T) {
 
 // A follower whose next entry has been compacted gets a snapshot and converges (I1, I5).
 func TestLaggingNodeIsSentASnapshot(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
 		mustRegister(t, c, 1)
@@ -69,6 +71,7 @@ func TestLaggingNodeIsSentASnapshot(t *testing.T) {
 }
 
 func TestSnapshotsAreTakenByBytes(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.SnapshotBytes, cfg.TrailingBytes = 4000, 1 })
 		for broker := range int32(40) {
@@ -89,6 +92,7 @@ func TestSnapshotsAreTakenByBytes(t *testing.T) {
 
 // An idle quorum must not write snapshots.
 func TestSnapshotsAreTakenByAgeOnlyIfTheMetadataMoved(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		const interval = 30 * time.Second
 		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.SnapshotInterval = interval })

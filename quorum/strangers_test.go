@@ -63,6 +63,7 @@ func checkUnharmed(t *testing.T, c *quorumtest.Cluster, broker int32) {
 
 // The attacker learns each node's lineage from one handshake and pretends to supersede it in a second.
 func TestStrangersCannotEndAQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		s, me := stranger{c.Net.Host("stranger")}, transport.PeerID{NodeID: 1, Directory: fsm.UUID{1}}
@@ -87,6 +88,7 @@ func TestStrangersCannotEndAQuorum(t *testing.T) {
 
 // The attacker registers its own address for a stopped node. When the others dial it, it poses as a restored quorum.
 func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		down := c.Others(c.Active())[0]
@@ -111,6 +113,7 @@ func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
 
 // The attacker first poses as the stopped node, so its address reaches the metadata. Then it poses as a restored quorum.
 func TestARegisteredFalseAddressCannotEndAWorkingQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
@@ -139,6 +142,7 @@ func TestARegisteredFalseAddressCannotEndAWorkingQuorum(t *testing.T) {
 
 // The attacker registers its own address for a running node and impersonates that node there.
 func TestStrangersCannotMoveALivingNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
@@ -203,6 +207,7 @@ func (s stranger) impersonate(t *testing.T, answer func(transport.Preamble) tran
 
 // TestAnEmptyNodeStartsAfterAnyPlan: a plan that is too large for the node's files is refused before it is written.
 func TestAnEmptyNodeStartsAfterAnyPlan(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
 		n := c.Nodes[0]

@@ -48,6 +48,7 @@ func (q *tlsQuorum) deny(as *tlsfiles.Store, name string) error {
 }
 
 func TestOnlyARegisteredBrokerWithItsEpochForwards(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		one, two := q.connect(q.as(pki.Broker(1))), q.connect(q.as(pki.Broker(2)))
@@ -79,6 +80,7 @@ func TestOnlyARegisteredBrokerWithItsEpochForwards(t *testing.T) {
 
 // Brokers of the previous level send no epoch, and do not name themselves in ChangeQuorum.
 func TestOlderBrokersStillForward(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{}, func(o *bootstrap.Options) { o.Level = fsm.Level2 })
 		broker := q.connect(q.as(pki.Broker(1)))
@@ -97,6 +99,7 @@ func TestOlderBrokersStillForward(t *testing.T) {
 }
 
 func TestUnregisteringABrokerEndsItsCertificate(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		admin, broker := q.connect(q.as(pki.Client("admin"))), q.connect(q.as(pki.Broker(4)))
@@ -130,6 +133,7 @@ func TestUnregisteringABrokerEndsItsCertificate(t *testing.T) {
 
 // Without a majority, a node that restarts never applies the end of its log.
 func TestADenialSurvivesARestartWithoutAMajority(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		q.want(q.deny(q.as(pki.Client("admin")), "skiff://test/broker/7"), "")
@@ -146,6 +150,7 @@ func TestADenialSurvivesARestartWithoutAMajority(t *testing.T) {
 }
 
 func TestADenialCannotLockOutTheCallerOrARunningVoter(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		admin := q.as(pki.Client("admin"))
@@ -173,6 +178,7 @@ func TestADenialCannotLockOutTheCallerOrARunningVoter(t *testing.T) {
 
 // An operator's own CA may issue one certificate for a quorum node and a broker with different ids.
 func TestUnregisteringABrokerCannotLockOutARunningVoter(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		q.flaws = append(q.flaws, func(c *x509.Certificate) {
@@ -193,6 +199,7 @@ func TestUnregisteringABrokerCannotLockOutARunningVoter(t *testing.T) {
 }
 
 func TestDenyingAPrincipalRemovesItsTokens(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		admin := q.as(pki.Client("admin"))
@@ -208,6 +215,7 @@ func TestDenyingAPrincipalRemovesItsTokens(t *testing.T) {
 }
 
 func TestOnlyANodesConnectionOutlivesItsCertificate(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
 		q.allow("broker-2", authorizer.ClusterAction, authorizer.Cluster())
@@ -230,6 +238,7 @@ func TestOnlyANodesConnectionOutlivesItsCertificate(t *testing.T) {
 }
 
 func TestTheControllerLogsHowToDenyAVoterThatKafkaHasRemoved(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		raw, err := q.Net.Host("caller").Dial(t.Context(), q.Active().Addr)
@@ -245,6 +254,7 @@ func TestTheControllerLogsHowToDenyAVoterThatKafkaHasRemoved(t *testing.T) {
 }
 
 func TestARecoveryNamesTheNodesThatItDrops(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		q.Crash(q.Nodes[1])

@@ -114,6 +114,7 @@ func (q *tlsQuorum) wantLogged(text string, times int) {
 }
 
 func TestADialerLearnsWhyItsCertificateWasRefused(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		expiring := q.as(pki.Broker(1), func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Second) })
@@ -134,6 +135,7 @@ func TestADialerLearnsWhyItsCertificateWasRefused(t *testing.T) {
 }
 
 func TestFailedConnectionsHaveTypedErrors(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		n, admin := q.Nodes[0], q.as(pki.Client("admin"))
@@ -193,6 +195,7 @@ func (q *tlsQuorum) dialTLS(pair *pki.KeyPair, protocols ...string) (*tls.Conn, 
 }
 
 func TestRaftAcceptsOnlyTheNodeInThePreamble(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		img := q.Nodes[0].Image()
@@ -224,6 +227,7 @@ func TestRaftAcceptsOnlyTheNodeInThePreamble(t *testing.T) {
 
 // A process at a voter's address gets no entries if its certificate is for another node, although the host name matches.
 func TestRaftDialsOnlyTheNodeInTheResponse(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		node := q.Others(q.Active())[0]
@@ -243,6 +247,7 @@ func TestRaftDialsOnlyTheNodeInTheResponse(t *testing.T) {
 }
 
 func TestOtherProtocolsReachNeitherRaftNorGRPC(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		probe, err := q.Net.Host("caller").Dial(t.Context(), q.Nodes[0].Addr)
@@ -262,6 +267,7 @@ func TestOtherProtocolsReachNeitherRaftNorGRPC(t *testing.T) {
 }
 
 func TestUnfinishedHandshakesLeaveTheQuorumPortToOthers(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{})
 		for i := range 1000 {
@@ -278,6 +284,7 @@ func TestUnfinishedHandshakesLeaveTheQuorumPortToOthers(t *testing.T) {
 }
 
 func TestAcceptReportsWhatRequiredWouldReject(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 2, "off", access.Settings{}) // every commit needs both nodes
 		admin, broker := q.connect(q.as(pki.Client("admin"))), int32(0)
@@ -316,6 +323,7 @@ func TestAcceptReportsWhatRequiredWouldReject(t *testing.T) {
 
 // Joining takes calls in both directions, with node certificates only.
 func TestAnEmptyNodeJoinsOnlyWithItsOwnCertificate(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 3, "required", access.Settings{})
 		q.autoJoin = true
@@ -363,6 +371,7 @@ func (falseController) RegisterController(context.Context, *quorumv1.RegisterCon
 
 // Another service on the host of a stopped node has a certificate of the same CA, and takes the node's port.
 func TestOnlyAQuorumNodeCanExcludeAnother(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		q := newTLSQuorum(t, 2, "required", access.Settings{})
 		stopped := q.Nodes[0]

@@ -85,6 +85,7 @@ func addOn(c *quorumtest.Cluster, id int32, dir string) *quorumtest.Node {
 // A random node is wiped during writes and snapshots. While it joins, the controller restarts, and in every third run
 // the new disk is wiped too.
 func TestWipedNodeVotesAgainByItself(t *testing.T) {
+	t.Parallel()
 	for seed := range *joinSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { wipeAndJoin(t, seed) })
@@ -143,6 +144,7 @@ func writeAndSnapshot(t *testing.T, leader *quorumtest.Node, broker int32, snaps
 
 // This also shows that checkVoterSet finds a node that does not vote, and a member that should not be there.
 func TestWipedNodeWaitsWithoutAutoJoin(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { autoJoin(cfg); cfg.AutoJoin = false })
 		c.Wipe(c.Nodes[2])
@@ -154,6 +156,7 @@ func TestWipedNodeWaitsWithoutAutoJoin(t *testing.T) {
 }
 
 func TestSecondNodeWithAVotersIDStaysOut(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, autoJoin)
 		voters, auditor := slices.Clone(c.Nodes), c.NewAuditor()
@@ -169,6 +172,7 @@ func TestSecondNodeWithAVotersIDStaysOut(t *testing.T) {
 
 // The volume is missing for a few seconds, for example because the node started before the mount.
 func TestBrieflyEmptyNodeKeepsItsDirectory(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, autoJoin)
 		n := c.Nodes[2]
@@ -183,6 +187,7 @@ func TestBrieflyEmptyNodeKeepsItsDirectory(t *testing.T) {
 
 // Each node is cloned, so one clone is that of the controller. A cloned machine also has the original's configuration.
 func TestCopyOfARunningNodesDirectoryExits(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		var host string
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
@@ -214,6 +219,7 @@ func TestCopyOfARunningNodesDirectoryExits(t *testing.T) {
 
 // Kafka forgets a removal when it takes a snapshot (KAFKA-19850).
 func TestRemovedNodeStaysOut(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, autoJoin)
 		rest, removed := c.Nodes[:2], c.Nodes[2]
@@ -251,6 +257,7 @@ func loseSnapshots(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node) {
 }
 
 func TestDamagedNodeRejoinsOnceADayAndOnlyWithAMajority(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, autoJoin)
 		n := c.Nodes[2]
@@ -274,6 +281,7 @@ func TestDamagedNodeRejoinsOnceADayAndOnlyWithAMajority(t *testing.T) {
 
 // The empty directory below a missing mount has replaced the volume. Then the volume is mounted again.
 func TestReplacedVolumeRejoinsWhenItReturns(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, autoJoin)
 		n := c.Nodes[2]

@@ -23,6 +23,7 @@ var membershipSeeds = flag.Uint64("membership-seeds", 1, "number of runs of Test
 
 // Each run adds, replaces and removes nodes, the leader included, with a pause and a kill or cut in every change.
 func TestMembersChangeUnderFaults(t *testing.T) {
+	t.Parallel()
 	for seed := range *membershipSeeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { changeUnderFaults(t, rand.New(rand.NewPCG(seed, 0))) })
@@ -158,6 +159,7 @@ func (p *pause) isDue(index uint64) bool {
 // Raft's API changes only one voter at a time. So the test edits the entry that removes one of five voters, just before
 // a node stores it. If that node is the leader, Raft replicates and commits the edited entry.
 func TestAuditorFindsTwoVotersRemovedAtOnce(t *testing.T) {
+	t.Parallel()
 	for want, onLeader := range map[string]bool{"two disjoint majorities": true, "another node has": false} {
 		bubble(t, func(t *testing.T) {
 			var faulty, second atomic.Pointer[transport.PeerID]

@@ -61,6 +61,7 @@ func wantMembers(t *testing.T, s *quorumv1.Membership, members int, margin int32
 }
 
 func TestAWipedDiskIsReplacedWhileTheOthersRun(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
 		leader := c.Active()
@@ -86,6 +87,7 @@ func TestAWipedDiskIsReplacedWhileTheOthersRun(t *testing.T) {
 
 // The first snapshot of a restored quorum is not empty, so a new node must not apply the log to its own.
 func TestARestoredQuorumGrowsFromOneNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		lost := quorumtest.New(t, 1, nil)
 		mustRegister(t, lost, 1)
@@ -109,6 +111,7 @@ func TestARestoredQuorumGrowsFromOneNode(t *testing.T) {
 }
 
 func TestALearnerVotesOnlyWhenEveryVoterReachesIt(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		leader := c.Active()
@@ -128,6 +131,7 @@ func TestALearnerVotesOnlyWhenEveryVoterReachesIt(t *testing.T) {
 }
 
 func TestANodeThatMissedAReplacementElectsTheNewVoter(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		leader := c.Active()
@@ -143,6 +147,7 @@ func TestANodeThatMissedAReplacementElectsTheNewVoter(t *testing.T) {
 
 // Raft falls back to an older snapshot. On a new node that is the empty one, to which the log must not be applied.
 func TestANewNodeNeverFallsBackToItsEmptySnapshot(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		n := c.Add(102)
@@ -167,6 +172,7 @@ func TestANewNodeNeverFallsBackToItsEmptySnapshot(t *testing.T) {
 }
 
 func TestAReplacementCanBeUndone(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		learner := c.Add(101)
@@ -181,6 +187,7 @@ func TestAReplacementCanBeUndone(t *testing.T) {
 }
 
 func TestUnsafeChangesAreRefused(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		leader := c.Active()
@@ -226,6 +233,7 @@ func TestUnsafeChangesAreRefused(t *testing.T) {
 // Replacing a running node passes through four voters. The other three must survive the leader's failure even if it
 // could reach only the node that it was removing.
 func TestAnUncommittedRemovalDoesNotBlockTheElection(t *testing.T) {
+	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 4, nil)
 		c.AwaitSame()

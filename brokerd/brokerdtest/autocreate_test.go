@@ -12,6 +12,7 @@ import (
 )
 
 func TestAnAutomaticTopicHasTheBrokersDefaults(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) {
 			cfg.AutoCreated = kafka.TopicDefaults{NumPartitions: 4, ReplicationFactor: 3}

@@ -86,6 +86,7 @@ func cleanings(b *brokerdtest.Broker) int64 { return b.Status().Replicas.Cleanin
 
 // One replica is down while the others compact. Deleted keys must not reappear when it becomes the leader.
 func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		set := func(s string) *string { return &s }
@@ -134,6 +135,7 @@ func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
 // One group commits repeatedly and another is deleted. After compaction, the next coordinator must load the last commit
 // of the first group and nothing of the second.
 func TestCommittedOffsetsSurviveTheirCompaction(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) { cfg.OffsetsTopic.Partitions = 1 })
 		c.CreateTopic("t", 1, 3, nil)

@@ -73,6 +73,7 @@ func (o *outage) checkNothingIsLost() {
 }
 
 func TestAReplicaThatStoppedCleanlyOutlivesAPowerFailure(t *testing.T) {
+	t.Parallel()
 	for _, newLeaderEpoch := range []bool{false, true} {
 		t.Run(fmt.Sprint("new leader epoch: ", newLeaderEpoch), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -96,6 +97,7 @@ func TestAReplicaThatStoppedCleanlyOutlivesAPowerFailure(t *testing.T) {
 }
 
 func TestTheLastISRMemberDoesNotEraseLongerLogs(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t, "1")
 		last, second, third := replicasOf(o.Cluster)
@@ -112,6 +114,7 @@ func TestTheLastISRMemberDoesNotEraseLongerLogs(t *testing.T) {
 }
 
 func TestABrokerWhoseLogLostFilesDoesNotEraseCompleteLogs(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(segment string) error{
 		"directory removed": func(segment string) error { return os.RemoveAll(filepath.Dir(segment)) },
 		"segment removed":   os.Remove,
@@ -142,6 +145,7 @@ func TestABrokerWhoseLogLostFilesDoesNotEraseCompleteLogs(t *testing.T) {
 }
 
 func TestAPartitionWaitsForTheReplicaThatKeptItsPower(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t, "2")
 		complete, second, third := replicasOf(o.Cluster)
@@ -159,6 +163,7 @@ func TestAPartitionWaitsForTheReplicaThatKeptItsPower(t *testing.T) {
 
 // The killed process is fenced at once and leaves the ISR, while the brokers without power still seem to be alive.
 func TestAPartitionWaitsForAReplicaThatWasFencedBeforeThePowerFailureWasNoticed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t, "2")
 		first, second, complete := replicasOf(o.Cluster)

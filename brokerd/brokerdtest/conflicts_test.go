@@ -14,6 +14,7 @@ import (
 )
 
 func TestACopiedDirectoryDoesNotReplaceItsBroker(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		original := c.Brokers[0]
@@ -37,6 +38,7 @@ func TestACopiedDirectoryDoesNotReplaceItsBroker(t *testing.T) {
 }
 
 func TestFindCoordinatorSaysWhyTheOffsetsTopicIsMissing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) { cfg.OffsetsTopic.Replicas = 3 })
 		req := kmsg.NewPtrFindCoordinatorRequest()

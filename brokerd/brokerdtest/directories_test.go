@@ -79,6 +79,7 @@ func (j *jbod) awaitAssigned(topic string, partitions int32) {
 // One of a broker's two directories fails under an acks=all load. Only the leaders in that directory move. After the
 // repair the broker rejoins every ISR.
 func TestADirectoryThatFailsCostsNothingThatWasAcknowledged(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const topic, partitions = "t", 6
 		j := newJBOD(t, nil)
@@ -184,6 +185,7 @@ func consumePartition(t *testing.T, c *brokerdtest.Cluster, topic string, partit
 
 // A broker exits if its last directory fails, or the directory with the metadata log.
 func TestABrokerEndsWithItsLastDirectory(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		bad       func(j *jbod) string
 		elsewhere bool
@@ -219,6 +221,7 @@ func TestABrokerEndsWithItsLastDirectory(t *testing.T) {
 // A broker exits if it cannot report a failed directory. Otherwise it would stay the leader of partitions that it
 // cannot serve.
 func TestBrokerExitsIfItCannotReportAFailedDirectory(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, func(cfg *brokerd.Config) { cfg.DirectoryFailureTimeout = 20 * time.Second })
 		j.CreateTopic("t", 4, 3, nil)
@@ -243,6 +246,7 @@ func TestBrokerExitsIfItCannotReportAFailedDirectory(t *testing.T) {
 
 // A cordoned directory gets no new replicas. Neither does a broker whose directories are all cordoned.
 func TestACordonedDirectoryGetsNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		all := false
 		j := newJBOD(t, func(cfg *brokerd.Config) {
@@ -303,6 +307,7 @@ func (j *jbod) restart(t *testing.T, b *brokerdtest.Broker, between func()) {
 
 // The broker uses the directory again after it is repaired.
 func TestABrokerStartsWithoutADirectoryThatFails(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)
 		j.CreateTopic("t", 4, 3, nil)
@@ -332,6 +337,7 @@ func TestABrokerStartsWithoutADirectoryThatFails(t *testing.T) {
 
 // The error must name both paths, and say which one is in the metadata.
 func TestAReplicaInTwoDirectoriesIsRefused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)
 		j.CreateTopic("t", 2, 3, nil)
@@ -362,6 +368,7 @@ func TestAReplicaInTwoDirectoriesIsRefused(t *testing.T) {
 
 // Once the replica can be opened again it has all its records, and leads if the partition has no other leader.
 func TestAReplicaThatCannotBeOpenedLeadsNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)
 		j.CreateTopic("alone", 1, 1, nil)
@@ -391,6 +398,7 @@ func TestAReplicaThatCannotBeOpenedLeadsNothing(t *testing.T) {
 // During a restore, the only replica with the newest records is unreadable. The lagging replica must not be elected. No
 // record is lost once the log is readable again.
 func TestARestoreWaitsForALogThatCannotBeRead(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range map[string]func(t *testing.T, j *jbod, id fsm.PartitionID) (back func()){
 		"the disk fails": func(t *testing.T, j *jbod, _ fsm.PartitionID) func() {
 			return swap(t, j.dirs[1], func(path string) error { return os.WriteFile(path, nil, 0o600) })
@@ -457,6 +465,7 @@ func restoreWithout(t *testing.T, spoil func(t *testing.T, j *jbod, id fsm.Parti
 // Writes to open files still succeed after their directory is deleted, so the broker must detect the deletion itself.
 // It exits if that was its last directory or held the metadata log.
 func TestADirectoryThatIsDeletedGoesOffline(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)
 		j.CreateTopic("t", 4, 3, nil)

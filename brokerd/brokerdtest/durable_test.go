@@ -120,6 +120,7 @@ func (c *durableCluster) cutPower(t *testing.T) (least, most int64) {
 }
 
 func TestAcknowledgedRecordsOfADurableTopicSurviveAPowerCutOfAllBrokers(t *testing.T) {
+	t.Parallel()
 	for name, setup := range map[string]struct {
 		configs  map[string]*string
 		defaults topicconfig.Static
@@ -146,6 +147,7 @@ func TestAcknowledgedRecordsOfADurableTopicSurviveAPowerCutOfAllBrokers(t *testi
 }
 
 func TestCommittedOffsetsFollowTheBrokersFlushDefaults(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newDurableCluster(t, topicconfig.Static{"log.flush.interval.ms": "0"})
 		c.CreateTopic("t", 1, 3, nil)
@@ -161,6 +163,7 @@ func TestCommittedOffsetsFollowTheBrokersFlushDefaults(t *testing.T) {
 }
 
 func TestAcksOneWaitsForTheLeadersDiskAndSharesSyncs(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const requests = 20
 		c := newDurableCluster(t, nil)
@@ -197,6 +200,7 @@ func TestAcksOneWaitsForTheLeadersDiskAndSharesSyncs(t *testing.T) {
 
 // The topic changes fetchers each time that its config changes.
 func TestOtherTopicsDoNotWaitForADurableOne(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const syncTime = 80 * time.Millisecond
 		c := newDurableCluster(t, nil)

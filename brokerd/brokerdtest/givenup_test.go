@@ -43,6 +43,7 @@ func awaitGivenUp(c *brokerdtest.Cluster, b *brokerdtest.Broker, n int) {
 
 // The replica with the records never checkpoints its high watermark, and misses the unclean election and a clean one.
 func TestRecordsThatAnElectionGaveUpAreKeptAndReported(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) {
 			if cfg.NodeID == 1 {
@@ -76,6 +77,7 @@ func TestRecordsThatAnElectionGaveUpAreKeptAndReported(t *testing.T) {
 }
 
 func TestAnOrdinaryFailoverGivesUpNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
@@ -98,6 +100,7 @@ func TestAnOrdinaryFailoverGivesUpNothing(t *testing.T) {
 
 // No replica has the records any more, but the leader's checkpoint shows that they were committed.
 func TestRecordsThatAllReplicasLostAreReportedUntilThePurge(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		boot := "first boot"
 		c := brokerdtest.New(t, 1, 2, func(cfg *brokerd.Config) { cfg.BootID = boot })

@@ -53,6 +53,7 @@ func cutFromQuorum(c *brokerdtest.Cluster, b *brokerdtest.Broker) {
 
 // From a session timeout after the cut until the broker has caught up again, it must not report its old end offset.
 func TestReplacedLeaderReturnsNoOldOffset(t *testing.T) {
+	t.Parallel()
 	cuts := map[string]func(*testing.T, *brokerdtest.Cluster, *brokerdtest.Broker){
 		"from all nodes":       func(_ *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker) { c.Isolate(b) },
 		"from the quorum only": func(_ *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker) { cutFromQuorum(c, b) },
@@ -100,6 +101,7 @@ func TestReplacedLeaderReturnsNoOldOffset(t *testing.T) {
 }
 
 func TestCutOffBrokerSendsClientsAway(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic(group.OffsetsTopic, 1, 3, nil)
@@ -147,6 +149,7 @@ func TestCutOffBrokerSendsClientsAway(t *testing.T) {
 }
 
 func TestLeadersKeepServingWithoutAQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
@@ -180,6 +183,7 @@ func TestLeadersKeepServingWithoutAQuorum(t *testing.T) {
 }
 
 func TestRestartedBrokerIsInSyncOnlyInItsISRs(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)

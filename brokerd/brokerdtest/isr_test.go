@@ -14,6 +14,7 @@ import (
 )
 
 func TestALateFollowerLeavesTheISRAndComesBack(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
@@ -40,6 +41,7 @@ func TestALateFollowerLeavesTheISRAndComesBack(t *testing.T) {
 }
 
 func TestAcksAllIsRefusedUnderMinISR(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		two := "2"
@@ -89,6 +91,7 @@ func readable(t *testing.T, c *brokerdtest.Cluster, topic string) int {
 // An isolated leader appends records with acks=1. Its successor appends different records at the same offsets. The old
 // leader must truncate its records when it returns.
 func TestADeposedLeaderTruncates(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)

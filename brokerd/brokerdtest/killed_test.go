@@ -12,6 +12,7 @@ import (
 // All brokers are killed and one never returns. The others must lead every partition and have every acknowledged
 // record.
 func TestAllBrokersAreKilledAndOneIsLost(t *testing.T) {
+	t.Parallel()
 	kill := func(c *brokerdtest.Cluster, pause time.Duration) {
 		for _, b := range c.Brokers {
 			c.Crash(b)

@@ -13,6 +13,7 @@ import (
 
 // As in Kafka, only socket.request.max.bytes limits a batch besides max.message.bytes.
 func TestMaxMessageBytesHoldsAtBothEnds(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("large", 1, 2, map[string]*string{"max.message.bytes": new("104857600"), "min.insync.replicas": new("2")})

@@ -16,6 +16,7 @@ import (
 // A broker holds a DeleteTopics request until after it is fenced. Meanwhile the topic is deleted and created again
 // through another broker.
 func TestALateDeletionDoesNotDeleteTheNextTopic(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 2, nil)

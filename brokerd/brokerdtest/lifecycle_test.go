@@ -18,6 +18,7 @@ import (
 
 // On SIGTERM a leader hands over before it exits, so no session has to expire. The next start counts as clean.
 func TestACleanStopHandsOverFirst(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 3, 3, nil)
@@ -56,6 +57,7 @@ func TestACleanStopHandsOverFirst(t *testing.T) {
 }
 
 func TestEverythingStopsAndStartsAgain(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
@@ -84,6 +86,7 @@ func TestEverythingStopsAndStartsAgain(t *testing.T) {
 
 // When the active controller is killed, sessions continue at the next one and no broker is fenced.
 func TestBrokersFollowTheNextController(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
@@ -105,6 +108,7 @@ func TestBrokersFollowTheNextController(t *testing.T) {
 
 // A disconnected broker is fenced. When the network heals, it is unfenced without a new registration.
 func TestABrokerCutFromTheControllerComesBack(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 3, 3, nil)
@@ -126,13 +130,15 @@ func TestABrokerCutFromTheControllerComesBack(t *testing.T) {
 // A broker that is cut off looks as if it had stopped. When it returns, its heartbeats are rejected, and it registers
 // again with the same incarnation id.
 func TestAnUnregisteredBrokerRegistersAgain(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
 		b := c.Brokers[2]
 		epoch := b.Status().BrokerEpoch
+		tool := c.Controller()
 		unregister := func() error {
-			_, err := c.Controller().UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: b.ID})
+			_, err := tool.UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: b.ID})
 			return err
 		}
 		if err := unregister(); err == nil || !strings.Contains(err.Error(), "broker 3 is running") {
@@ -149,6 +155,7 @@ func TestAnUnregisteredBrokerRegistersAgain(t *testing.T) {
 }
 
 func TestADeletedTopicIsPutAwayAndItsNameIsFree(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 2, 3, nil)
@@ -186,6 +193,7 @@ func list(t *testing.T, b *brokerdtest.Broker, dir string) []string {
 }
 
 func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)
@@ -202,6 +210,7 @@ func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
 }
 
 func TestWrongIdentityIsRefused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		b := c.Brokers[0]
@@ -221,6 +230,7 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 }
 
 func TestOneDirectoryHasOneProcess(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		err := c.TryStart(&brokerdtest.Broker{ID: 1, Name: "b1", Dir: c.Brokers[0].Dir})

@@ -18,6 +18,7 @@ import (
 // One broker is down during a restore, so its partitions wait. An operator forces the election. When the broker
 // returns, the metadata must show how many records existed only on that broker.
 func TestABrokerThatIsAwayIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("both", 1, 2, nil)
@@ -75,6 +76,7 @@ func topicID(t *testing.T, c *brokerdtest.Cluster, name string) fsm.UUID {
 // One snapshot is restored twice. Brokers of the first restore follow the second only after `skiff broker adopt`. Logs
 // that the second restore does not know become strays.
 func TestAForeignLineageIsAdoptedByHand(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)
@@ -122,6 +124,7 @@ func TestAForeignLineageIsAdoptedByHand(t *testing.T) {
 // A second restore names a directory of the first as a witness. The brokers follow without a restart, and keep the
 // records written in between.
 func TestBrokersFollowTheNextAttempt(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)
@@ -177,6 +180,7 @@ func adopt(t *testing.T, b *brokerdtest.Broker, theirs *fsm.Image) {
 
 // Adopting a broker into another cluster requires that cluster's id.
 func TestAnotherClusterIsNotAdoptedByTheWay(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		c.CreateTopic("t", 1, 1, nil)
@@ -211,6 +215,7 @@ func TestAnotherClusterIsNotAdoptedByTheWay(t *testing.T) {
 
 // A container with a fixed CLUSTER_ID initialises a new quorum if its quorum directory is lost.
 func TestAQuorumThatWasInitialisedAgainIsNamedAsTheCause(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		options := c.Quorum.BootstrapOptions()

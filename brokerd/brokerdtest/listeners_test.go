@@ -44,6 +44,7 @@ func fetchAs(t *testing.T, c *brokerdtest.Cluster, follower *brokerdtest.Broker,
 // A client claims that a disconnected follower has a record. If the leader believed it, acks=all would succeed with a
 // single copy (I13).
 func TestAClientCannotAcknowledgeForAFollower(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, func(cfg *brokerd.Config) {
 			addInternalListener(cfg)
@@ -73,6 +74,7 @@ func TestAClientCannotAcknowledgeForAFollower(t *testing.T) {
 
 // During a rolling change of inter.broker.listener.name, brokers disagree about the listener.
 func TestReplicationContinuesWhileTheInterBrokerListenerChanges(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, func(cfg *brokerd.Config) {
 			addInternalListener(cfg)
@@ -85,6 +87,7 @@ func TestReplicationContinuesWhileTheInterBrokerListenerChanges(t *testing.T) {
 }
 
 func TestClientsCannotUseUpTheConnectionsOfFollowers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) {
 			addInternalListener(cfg)

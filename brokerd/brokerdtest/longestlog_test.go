@@ -35,6 +35,7 @@ func copyDir(t *testing.T, b *brokerdtest.Broker) string {
 
 // TestPowerFailureOfAllBrokers loses the leader's machine and the unflushed records of the next replica.
 func TestPowerFailureOfAllBrokers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		boot := "first boot"
 		c := brokerdtest.NewWith(t, 1, 3, func(cfg *brokerd.Config) { cfg.BootID = boot },
@@ -73,6 +74,7 @@ func dropFromISR(t *testing.T, c *brokerdtest.Cluster, leader, follower *brokerd
 }
 
 func TestUncleanElectionPicksTheLongestLog(t *testing.T) {
+	t.Parallel()
 	for name, elect := range map[string]func(*testing.T, *brokerdtest.Cluster) error{
 		"by request": func(t *testing.T, c *brokerdtest.Cluster) error {
 			req := &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, ValidateOnly: true}

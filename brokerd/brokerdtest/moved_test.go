@@ -48,6 +48,7 @@ func awaitReplicas(c *brokerdtest.Cluster, topic string, want []int32) {
 // A partition is reassigned after the snapshot, and gets more records. The restored metadata has the old assignment.
 // The newest records must still be readable, and be copied to the old replicas.
 func TestWhatWasMovedAfterTheSnapshotIsRestored(t *testing.T) {
+	t.Parallel()
 	for name, late := range map[string]bool{"every broker is there": false, "those that it was moved to come later": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -105,6 +106,7 @@ func awaitMissing(t *testing.T, c *brokerdtest.Cluster, ids []int32) {
 // Adding the partitions again restores their records. Their leader epochs must be higher than any used before the
 // restore (I9).
 func TestPartitionsThatWereAddedAfterTheSnapshotComeBack(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 2, nil)
@@ -161,6 +163,7 @@ func grow(t *testing.T, c *brokerdtest.Cluster, count int32) (back []int32) {
 // One snapshot is restored twice, and a partition is reassigned in between. Its new replicas are adopted minutes after
 // the other brokers.
 func TestAnAdoptedBrokerKnowsWhatWasMoved(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 4, nil)
 		c.CreateTopic("t", 1, 2, nil)
@@ -201,6 +204,7 @@ func TestAnAdoptedBrokerKnowsWhatWasMoved(t *testing.T) {
 // A partition moves away from a broker and back. The broker starts an empty log and leaves its stray untouched (I22).
 // Reusing the stray could truncate it, or match a leader epoch by accident.
 func TestReturningReplicaStartsEmpty(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 1, nil)

@@ -34,6 +34,7 @@ func awaitHeard(t *testing.T, c *brokerdtest.Cluster, old *quorumtest.Node, oldE
 // The active controller is killed, stopped or frozen. A frozen one keeps its connections open, so brokers must search
 // for a new one when its messages stop.
 func TestANewClaimIsHeardByEveryBrokerAtOnce(t *testing.T) {
+	t.Parallel()
 	ways := []struct {
 		name   string
 		lose   func(*brokerdtest.Cluster, *quorumtest.Node)

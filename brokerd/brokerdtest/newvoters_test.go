@@ -11,6 +11,7 @@ import (
 
 // The broker never loses its controller before the end, so only the metadata can give it the new addresses.
 func TestABrokerFindsVotersThatAreNotInItsConfiguration(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		for _, id := range []int32{102, 103} {

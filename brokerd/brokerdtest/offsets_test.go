@@ -12,6 +12,7 @@ import (
 // The snapshot is older than __consumer_offsets. Confirming the restore brings that topic back, before a client can
 // cause an empty one to be created.
 func TestGroupsKeepTheirPlacesInARestoreOfAnOlderSnapshot(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)

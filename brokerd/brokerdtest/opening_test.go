@@ -43,6 +43,7 @@ func askMetadata(t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker, to
 // A topic is created and leaders move while a broker is down. After its restart it must not respond from its stale
 // metadata.
 func TestTheFirstAnswerOfARestartedBrokerIsNotOld(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
@@ -70,6 +71,7 @@ func TestTheFirstAnswerOfARestartedBrokerIsNotOld(t *testing.T) {
 // Without a quorum, running brokers continue to serve. A restarted broker does not respond until it has current
 // metadata.
 func TestOnlyRunningBrokersServeWithoutAQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
@@ -97,6 +99,7 @@ func TestOnlyRunningBrokersServeWithoutAQuorum(t *testing.T) {
 
 // A broker that an operator has fenced responds after a restart. Otherwise its clients would wait forever.
 func TestABrokerThatIsKeptFencedAnswers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)

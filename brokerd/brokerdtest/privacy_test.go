@@ -12,6 +12,7 @@ import (
 
 // A broker's copy of the metadata contains SCRAM keys, and older versions left it readable by other users.
 func TestABrokerMakesItsFilesPrivate(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		c.CreateTopic("t", 1, 1, nil)

@@ -32,6 +32,7 @@ func counts(c *brokerdtest.Cluster) active.Counts {
 }
 
 func TestAKilledBrokerIsFencedAtOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 3, nil)
 		c.CreateTopic("t", 3, 3, nil)
@@ -55,6 +56,7 @@ func TestAKilledBrokerIsFencedAtOnce(t *testing.T) {
 
 // The whole host is lost: its connections close, and the probe times out.
 func TestABrokerThatCannotBeReachedWaitsForItsSession(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		b := c.Brokers[1]
@@ -71,6 +73,7 @@ func TestABrokerThatCannotBeReachedWaitsForItsSession(t *testing.T) {
 
 // The broker's connections stay open, so nothing triggers a probe. It is fenced only when its session expires.
 func TestABlackholedBrokerWaitsForItsSession(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		b := c.Brokers[1]
@@ -85,6 +88,7 @@ func TestABlackholedBrokerWaitsForItsSession(t *testing.T) {
 
 // The broker is alive and still accepts connections. It opens a new session.
 func TestLostConnectionFencesNoBroker(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		b := c.Brokers[1]
@@ -104,6 +108,7 @@ func TestLostConnectionFencesNoBroker(t *testing.T) {
 }
 
 func TestAHerdOfBrokersWaitsForItsSessions(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 3, 3, nil)
@@ -122,6 +127,7 @@ func TestAHerdOfBrokersWaitsForItsSessions(t *testing.T) {
 
 // The new process already listens on the port when the probe arrives, so the probe must not fence it.
 func TestABrokerThatRestartsAtOnceIsNotFencedForItsPast(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		b := c.Brokers[1]
@@ -141,6 +147,7 @@ func TestABrokerThatRestartsAtOnceIsNotFencedForItsPast(t *testing.T) {
 }
 
 func TestAGoodbyeIsNeverProbed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		time.Sleep(time.Second)
@@ -160,6 +167,7 @@ func TestAGoodbyeIsNeverProbed(t *testing.T) {
 
 // The next controller can trust a refused probe, because it connected to the broker earlier as a follower (ADR 0021).
 func TestABrokerThatDiesWithTheControllerIsFencedAfterTheNextClaim(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 3, nil)
 		time.Sleep(time.Second)

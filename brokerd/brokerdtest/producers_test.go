@@ -11,6 +11,7 @@ import (
 )
 
 func TestEveryReplicaDescribesItsProducers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)

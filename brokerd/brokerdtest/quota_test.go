@@ -19,6 +19,7 @@ import (
 
 // Version 4 of CreateTopics has no error code for the quota, so its client must never see one.
 func TestReconnectingClientsStayWithinTheirMutationQuota(t *testing.T) {
+	t.Parallel()
 	for _, version := range []int16{4, 7} {
 		synctest.Test(t, func(t *testing.T) {
 			c := brokerdtest.New(t, 1, 1, nil)

@@ -49,6 +49,7 @@ func recoverFromBrokers(t *testing.T, c *brokerdtest.Cluster, lost *fsm.Image) {
 }
 
 func TestBrokersPreventInitAndSupplyTheRecovery(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)
@@ -71,6 +72,7 @@ func TestBrokersPreventInitAndSupplyTheRecovery(t *testing.T) {
 
 // The brokers report to the survivor, so the report is complete. They would still never find the new quorum.
 func TestRecoveryWarnsOfBrokersThatLackTheNewAddresses(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 2, nil)
 		q := c.Quorum
@@ -97,6 +99,7 @@ func quietImage(c *brokerdtest.Cluster) *fsm.Image {
 
 // Brokers sync their metadata once a second. After a power failure they may have forgotten what they acknowledged.
 func TestTheRecoveryReportAdmitsWhatAPowerFailureMayHaveLost(t *testing.T) {
+	t.Parallel()
 	const excluded, admitted = "no broker has them", "these brokers may have lost power: 2\n"
 	for nextBoot, want := range map[string]string{"first boot": excluded, "second boot": admitted} {
 		t.Run(nextBoot, func(t *testing.T) {

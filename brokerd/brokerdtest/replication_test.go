@@ -59,6 +59,7 @@ func same(t *testing.T, want, got []string) {
 }
 
 func TestProduceAndConsumeOnOneBroker(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		c.CreateTopic("t", 1, 1, nil)
@@ -67,6 +68,7 @@ func TestProduceAndConsumeOnOneBroker(t *testing.T) {
 }
 
 func TestAcknowledgedRecordsSurviveTheLeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)

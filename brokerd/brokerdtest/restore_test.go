@@ -80,6 +80,7 @@ func above(t *testing.T, now, before numbers) {
 // The quorum is lost and restored from an older snapshot while brokers and a producer keep running. ISRs, leaders and
 // topics have changed since the snapshot.
 func TestBrokersFollowARestoredQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) { cfg.LagMax = 4 * time.Second })
 		c.CreateTopic("t", 1, 3, nil)
@@ -139,6 +140,7 @@ func TestBrokersFollowARestoredQuorum(t *testing.T) {
 // Undelete works repeatedly, with or without writes in between. It always restores the most recently deleted topic of
 // that name.
 func TestATopicComesBackAsOftenAsItIsDeleted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		remove := func() {

@@ -13,6 +13,7 @@ import (
 // An election after a restore skips the broker with the newest records. That broker returns and keeps them until the
 // restore is confirmed, so a second restore still finds them (I22).
 func TestNothingIsCutBeforeTheQuorumIsConfirmed(t *testing.T) {
+	t.Parallel()
 	for name, again := range map[string]bool{"restored again": true, "confirmed": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

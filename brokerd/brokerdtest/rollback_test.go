@@ -124,6 +124,7 @@ func (l offsetLedger) addLog(dir string, commitIndex uint64) error {
 }
 
 func TestRolledBackQuorumReusesNoOffset(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		nodes       int
 		stopBrokers bool
@@ -186,6 +187,7 @@ func testRollback(t *testing.T, c *brokerdtest.Cluster, stopBrokers bool) {
 // A single node has the same term after each start from the same disk. So the quorum passes the position of broker 1 in
 // the same controller epoch, and at an entry boundary. Broker 2 was down since the backup, and follows the quorum.
 func TestLateBrokerDetectsARollback(t *testing.T) {
+	t.Parallel()
 	for name, restart := range map[string]bool{"entry in the feed": false, "entry in the history": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { testLateBroker(t, restart) })
@@ -260,6 +262,7 @@ func checkRolledBackWitnesses(t *testing.T, c *brokerdtest.Cluster, lost *fsm.Im
 
 // Only a leader reports a rollback. Without one, the survivor's disk has the highest offset, and looks like the best copy.
 func TestRecoveryDetectsARollbackWithoutALeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 1, nil)
 		q, late := c.Quorum, c.Brokers[0]
@@ -298,6 +301,7 @@ func TestRecoveryDetectsARollbackWithoutALeader(t *testing.T) {
 
 // The durations are in virtual time.
 func TestOnlyAColdStartWaitsForBrokers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 2, nil)
 		q, b := c.Quorum, c.Brokers[0]

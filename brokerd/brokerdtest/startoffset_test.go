@@ -12,6 +12,7 @@ import (
 
 // One follower was away, and the other has lost its disk. Each must be able to lead afterwards.
 func TestFollowersCatchUpAfterDeleteRecordsInsideABatch(t *testing.T) {
+	t.Parallel()
 	for _, policy := range []string{"delete", "compact,delete"} {
 		t.Run(policy, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -24,6 +24,7 @@ import (
 // The tool, node 101 and broker 2 are on the small side of a partition. The operator wrongly declares the other nodes
 // lost.
 func TestWorkingMajoritySurvivesAWrongRecovery(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.NewWith(t, 3, 2, nil, func(cfg *quorum.Config) {
 			cfg.AutoJoin, cfg.Bootstrap = true, []string{"c1:9093", "c2:9093", "c3:9093"}

@@ -11,6 +11,7 @@ import (
 // If the topic allows unclean elections, a lagging replica becomes the leader and the others truncate to its log.
 // Otherwise the partition stays offline.
 func TestAnUncleanElectionLosesOnlyWhatTheTopicAllows(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		allowed := "true"
@@ -50,6 +51,7 @@ func TestAnUncleanElectionLosesOnlyWhatTheTopicAllows(t *testing.T) {
 
 // TestANewPartitionDoesNotWaitForAParkedFetch creates a topic while every follower's fetch is parked at its leader.
 func TestANewPartitionDoesNotWaitForAParkedFetch(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 3, 3, nil)
@@ -67,6 +69,7 @@ func TestANewPartitionDoesNotWaitForAParkedFetch(t *testing.T) {
 
 // TestFetchersGoOnAfterTheLeaderIsBack cuts a follower from its leader for less than the lag time.
 func TestFetchersGoOnAfterTheLeaderIsBack(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 2, nil)

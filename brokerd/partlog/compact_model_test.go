@@ -133,6 +133,7 @@ func (m *cleanMachine) Check(t *rapid.T) {
 
 // TestACleanedLogIsAMap runs random operations on a compacted log, and compares it with a list of all written records.
 func TestACleanedLogIsAMap(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := &cleanMachine{keyedLog: newKeyedLog(t), now: clock, epochs: map[int32]int64{}}
 		m.opts.Now = func() time.Time { return m.now }
@@ -199,6 +200,7 @@ func cleanStory(t fatalf, disk *partlogtest.CrashFS) (before, after book, flushe
 
 // The test simulates a power cut (I17) and a kill before each disk operation of a compaction.
 func TestCrashAtEveryWriteOfACleaning(t *testing.T) {
+	t.Parallel()
 	whole := partlogtest.New()
 	if _, _, _, err := cleanStory(t, whole); err != nil {
 		t.Fatal(err)

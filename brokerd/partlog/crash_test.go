@@ -303,6 +303,7 @@ func goOn(t testing.TB, l *partlog.Log, opts partlog.Options, before [][]byte) {
 // TestCrashAtEveryWrite crashes before each disk operation of the steps, and checks four possible disk states each time
 // (I17).
 func TestCrashAtEveryWrite(t *testing.T) {
+	t.Parallel()
 	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
 		t.Run(name, func(t *testing.T) {
 			whole := partlogtest.New()

@@ -116,6 +116,7 @@ func TestFailedFsyncFailsTheLog(t *testing.T) {
 
 // Each disk operation fails once, without a crash. Acknowledged batches must survive, and the log must reopen.
 func TestFaultAtEveryChange(t *testing.T) {
+	t.Parallel()
 	whole := partlogtest.New()
 	if _, err := tell(t, whole, partlog.FlushNone); err != nil {
 		t.Fatal(err)

@@ -358,6 +358,7 @@ func (mc *machine) Check(t *rapid.T) {
 
 // TestLogIsAListOfBatches runs random operations on a log and on a list.
 func TestLogIsAListOfBatches(t *testing.T) {
+	t.Parallel()
 	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
 		t.Run(name, func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {

@@ -110,6 +110,7 @@ func TestAnFsyncThatFindsNoSpaceFailsTheLog(t *testing.T) {
 
 // The story of TestCrashAtEveryWrite, on a disk on which no temporary file fits.
 func TestCrashAtEveryWriteOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	for cut := 0; ; cut++ {
 		disk := newDisk()
 		opts := options(disk)

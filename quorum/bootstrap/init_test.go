@@ -51,6 +51,7 @@ func awaitOne(t *testing.T, c *quorumtest.Cluster) {
 }
 
 func TestRepeatedInitChangesNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		first, err := initWith(t, c, c.Voters(), bootstrap.Options{})
@@ -69,6 +70,7 @@ func TestRepeatedInitChangesNothing(t *testing.T) {
 }
 
 func TestDifferingInitIsRefused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 4, nil)
 		voters := c.Voters()
@@ -89,6 +91,7 @@ func TestDifferingInitIsRefused(t *testing.T) {
 }
 
 func TestWrongVotersAreRefused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 2, nil)
 		_, err := initWith(t, c, []bootstrap.Voter{{NodeID: 101, Address: "c2:9093"}}, bootstrap.Options{})
@@ -111,6 +114,7 @@ func TestWrongVotersAreRefused(t *testing.T) {
 }
 
 func TestInitWaitsForNodesAndSaysForWhom(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		c.Crash(c.Nodes[2])
@@ -184,6 +188,7 @@ func (c cutAfter) Write(p []byte) (int, error) {
 
 // Init is interrupted after each possible number of writes. Repeating it must always produce one quorum.
 func TestInitResumesWhereverTheToolDied(t *testing.T) {
+	t.Parallel()
 	for left := 1; ; left++ {
 		finished := false
 		synctest.Test(t, func(t *testing.T) {
@@ -215,6 +220,7 @@ func TestInitResumesWhereverTheToolDied(t *testing.T) {
 
 // An interrupted init with other voters can be replaced, unless it is committed.
 func TestPreparedPlanIsReplacedOnlyWhileUncommitted(t *testing.T) {
+	t.Parallel()
 	for left := 1; ; left++ {
 		committed, finished := 0, false
 		synctest.Test(t, func(t *testing.T) {
@@ -247,6 +253,7 @@ func TestPreparedPlanIsReplacedOnlyWhileUncommitted(t *testing.T) {
 // A node that returns with an empty directory stays up but not ready. It does not vote, and a repeated init does not
 // admit it.
 func TestWipedDiskStaysOut(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		if _, err := initWith(t, c, c.Voters(), bootstrap.Options{}); err != nil {

@@ -35,6 +35,7 @@ func wantOldQuorumToStop(t *testing.T, c *quorumtest.Cluster) {
 }
 
 func TestOldNodesStopAfterARecoveryOnAnAddedNode(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 2, func(cfg *quorum.Config) { cfg.AutoJoin = true })
 		c.Change(quorumv1.QuorumChange_QUORUM_CHANGE_ADD, c.Add(103))
@@ -43,6 +44,7 @@ func TestOldNodesStopAfterARecoveryOnAnAddedNode(t *testing.T) {
 }
 
 func TestOldNodesStopAfterARecoveryOnAMovedNode(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		moved := c.Nodes[2]
@@ -58,6 +60,7 @@ func TestOldNodesStopAfterARecoveryOnAMovedNode(t *testing.T) {
 }
 
 func TestOldNodesStopAfterARecoveryOnALearner(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 2, nil)
 		c.AddLearner(103)

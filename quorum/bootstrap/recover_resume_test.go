@@ -29,6 +29,7 @@ func overtakeRecovery(t *testing.T, c *quorumtest.Cluster) []bootstrap.Voter {
 }
 
 func TestRecoveryDoesNotResumeWhileTheOldQuorumWorks(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		voters := overtakeRecovery(t, c)
@@ -47,6 +48,7 @@ func TestRecoveryDoesNotResumeWhileTheOldQuorumWorks(t *testing.T) {
 }
 
 func TestUnfinishedRecoveryDoesNotHideNewerMetadata(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		overtakeRecovery(t, c)
@@ -67,6 +69,7 @@ func TestUnfinishedRecoveryDoesNotHideNewerMetadata(t *testing.T) {
 
 // The old directory of node 101 has the plan of the first recovery, and a configuration with one voter: its replacement.
 func TestReplacedNodeOfARecoveryCanBeRecoveredAgain(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		loseMajority(c)
@@ -92,6 +95,7 @@ func TestReplacedNodeOfARecoveryCanBeRecoveredAgain(t *testing.T) {
 }
 
 func TestRestoreDoesNotResumeWhileTheOldQuorumWorks(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		r := bootstrap.Restoration{Image: loseMajority(c), Replace: true}

@@ -67,6 +67,7 @@ func wantLineage(t *testing.T, c *quorumtest.Cluster, want fsm.LineageID) {
 
 // One cluster loses its majority again and again, so each round also recovers a recovered quorum.
 func TestInterruptedRecoveryResumes(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		for _, stopAt := range []string{"preparing node 102", "committing on node 101", "committing on node 102", "committing on node 103"} {
@@ -102,6 +103,7 @@ func TestInterruptedRecoveryResumes(t *testing.T) {
 }
 
 func TestRecoveryIsRefusedWhileTheMajorityExists(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		survivor, lost := c.Voters()[:1], bootstrap.Recovery{Lost: []int32{102, 103}}
@@ -129,6 +131,7 @@ func TestRecoveryIsRefusedWhileTheMajorityExists(t *testing.T) {
 }
 
 func TestPreparedSurvivorDoesNotVoteUntilAbandoned(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		survivor, lost := c.Voters()[:1], bootstrap.Recovery{Lost: []int32{102, 103}}
@@ -154,6 +157,7 @@ func TestPreparedSurvivorDoesNotVoteUntilAbandoned(t *testing.T) {
 
 // After a correct recovery, two old nodes must not form a quorum again.
 func TestOldNodesStopAfterARecovery(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		loseMajority(c)
@@ -170,6 +174,7 @@ func TestOldNodesStopAfterARecovery(t *testing.T) {
 }
 
 func TestRestoreCanEndAWorkingQuorumOnRequest(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.Crash(c.Nodes[0])
@@ -189,6 +194,7 @@ func TestRestoreCanEndAWorkingQuorumOnRequest(t *testing.T) {
 
 // Reports are bounded in number and size (I20), and a false one stops the controller only until it expires.
 func TestFalseBrokerReportsHaveNoLastingEffect(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		img, conn := c.Active().Image(), c.Conn("attacker", c.Nodes[0].Addr)

@@ -85,6 +85,7 @@ func checkRestored(t *testing.T, c *quorumtest.Cluster, done bootstrap.Restored)
 
 // A restore reaches every voter, is idempotent, and survives a restart.
 func TestRestoreBeginsANewLineage(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		r := bootstrap.Restoration{Image: lost(t), Replace: true}
@@ -111,6 +112,7 @@ func TestRestoreBeginsANewLineage(t *testing.T) {
 
 // After a commit, a restore with another file, mode or newer witnesses is refused. So is a restore after an init.
 func TestRestoreOfSomethingElseIsRefused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		img := lost(t)
@@ -155,6 +157,7 @@ func TestContradictoryRestorationsAreRefused(t *testing.T) {
 
 // The new offsets and epochs must exceed those of every witness.
 func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
 		img := lost(t)
@@ -175,6 +178,7 @@ func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
 
 // Two restores of one file create unrelated lineages.
 func TestSameFileTwiceMakesTwoClusters(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		img := lost(t)
 		var lineages []fsm.Lineage
@@ -194,6 +198,7 @@ func TestSameFileTwiceMakesTwoClusters(t *testing.T) {
 
 // A restore supersedes an earlier attempt that is given as a witness. A drill supersedes nothing.
 func TestARestoreTakesThePlaceOfAnEarlierOne(t *testing.T) {
+	t.Parallel()
 	for _, replace := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			img := lost(t)
@@ -223,6 +228,7 @@ func TestARestoreTakesThePlaceOfAnEarlierOne(t *testing.T) {
 
 // Repeating an interrupted restore produces one quorum, with the plan that was already prepared.
 func TestRestoreResumesWhereverTheToolDied(t *testing.T) {
+	t.Parallel()
 	for left := 1; ; left++ {
 		finished := false
 		synctest.Test(t, func(t *testing.T) {
@@ -250,6 +256,7 @@ func TestRestoreResumesWhereverTheToolDied(t *testing.T) {
 
 // Init must refuse to complete a partly committed restore.
 func TestInitDoesNotEndARestore(t *testing.T) {
+	t.Parallel()
 	for left := 1; ; left++ {
 		finished, partly := false, false
 		synctest.Test(t, func(t *testing.T) {
@@ -288,6 +295,7 @@ func TestInitDoesNotEndARestore(t *testing.T) {
 // One of three disks is lost, and the operator mistakenly runs a restore. It must be refused, because it would
 // permanently stop the two healthy nodes.
 func TestRestoreSparesARunningQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		// The restore finds the running nodes through their addresses in the snapshot.
@@ -327,6 +335,7 @@ func TestRestoreSparesARunningQuorum(t *testing.T) {
 
 // The restore was complete, so the advice to repeat it would be wrong.
 func TestInitNamesADiskThatWasLostAfterARestore(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		if _, err := restoreWith(t, c, bootstrap.Restoration{Image: lost(t), Replace: true}, bootstrap.Options{}); err != nil {

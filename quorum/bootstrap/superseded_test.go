@@ -41,6 +41,7 @@ func wantSuperseded(t *testing.T, err error, lineages ...fsm.LineageID) {
 
 // An old node exits when it meets the restored quorum, and refuses every later start.
 func TestNodeOfTheOldLineageStopsForGood(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
@@ -67,6 +68,7 @@ func TestNodeOfTheOldLineageStopsForGood(t *testing.T) {
 
 // A restore as a new cluster must not stop the old nodes, even if it uses their addresses.
 func TestDrillDoesNotSupersedeTheCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
