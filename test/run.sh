@@ -53,7 +53,7 @@ suite() {
 		go run ./test/mutants "${args[@]:1}"
 		;;
 	long/membership) ## explore the model of voter changes with three requests, and change real voters under 50 fault seeds
-		verbose 60m TestEveryReachableState ./quorum/membership -requests 3
+		verbose 60m TestEveryReachableStateIsSafeAndRecoverable ./quorum/membership -requests 3
 		verbose 60m TestMembersChangeUnderFaults ./quorum -membership-seeds 50
 		;;
 	long/upgrades) ## upgrade a cluster of the previous level node by node, in all 20 orders (UPGRADES=60 also moves the controller; SEED)
@@ -65,7 +65,7 @@ suite() {
 		;;
 	long/autojoin) ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
 		verbose 20m TestWipedNodeVotesAgainByItself ./quorum -join-seeds 50
-		verbose 20m TestWipedControllerJoinsByItself ./test/operations -test.count 3 -join-limit 30s
+		verbose 20m TestWipedControllerJoinsByItselfOverTLS ./test/operations -test.count 3 -join-limit 30s
 		;;
 	long/race) ## run the suites of test/ under the race detector (needs a C compiler)
 		CGO_ENABLED=1 report go_test -race -p 1 -timeout 60m ./test/...
@@ -190,7 +190,7 @@ selected() {
 	if [[ ${RACE:-0} == 1 ]]; then with_race "$@"; else go_test "$@" $PKG; fi
 }
 
-models=(./test/sim ./test/mutants ./test/records ./test/rules)
+models=(./test/sim ./test/records ./test/rules)
 
 case ${1:-} in
 --call) "${@:2}" ;;

@@ -94,8 +94,7 @@ func TestADirectoryThatFailsCostsNothingThatWasAcknowledged(t *testing.T) {
 			before[i] = j.Partition(topic, i)
 		}
 
-		client := j.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
-		acked := map[int32][]string{}
+		client, acked := j.Client(kgo.RecordPartitioner(kgo.ManualPartitioner())), map[int32][]string{}
 		load := func(n int) {
 			for i := range n {
 				for p := range int32(partitions) {

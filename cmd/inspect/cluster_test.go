@@ -112,6 +112,7 @@ func callAll(t *testing.T, c *Cluster, name string, before int64, healthy bool) 
 }
 
 func TestOneClusterServesConcurrentCallsThroughFailures(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 3, nil)
 		cluster := New(configOf(c.Quorum))

@@ -11,6 +11,7 @@ import (
 )
 
 func TestDoctorNamesABrokersDisk(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		img := c.Image()
@@ -41,6 +42,7 @@ func TestDoctorNamesABrokersDisk(t *testing.T) {
 }
 
 func TestDoctorWarnsOfADurableTopicOnAnOlderBroker(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		notes := func(level int32) string {

@@ -13,6 +13,7 @@ import (
 )
 
 func TestDoctorSaysWhatAPartitionWaitsFor(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("orders", 1, 2, map[string]*string{"min.insync.replicas": new("1")})

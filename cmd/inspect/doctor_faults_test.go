@@ -70,6 +70,7 @@ func produce(t *testing.T, c *brokerdtest.Cluster, topic string, partition int32
 
 // checkDoctor waits 15 s, which is half of replica.lag.time.max.ms.
 func TestDoctorNamesACutLinkBeforeTheISRShrinks(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := replicatedCluster(t, 1, nil)
 		checkDoctor(t, c, "", "", "0 are below min.insync.replicas, 0 are under-replicated")
@@ -89,6 +90,7 @@ func TestDoctorNamesACutLinkBeforeTheISRShrinks(t *testing.T) {
 }
 
 func TestDoctorNamesALogThatCannotBeReadAndItsAdviceRepairsIt(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := replicatedCluster(t, 1, nil)
 		b, n := c.Broker(2), ledBy(t, c, 2)
@@ -120,6 +122,7 @@ func TestDoctorNamesALogThatCannotBeReadAndItsAdviceRepairsIt(t *testing.T) {
 }
 
 func TestDoctorNamesAHostThatFollowersCannotResolve(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Bool
 		c := replicatedCluster(t, 1, func(cfg *brokerd.Config) {
@@ -140,6 +143,7 @@ func TestDoctorNamesAHostThatFollowersCannotResolve(t *testing.T) {
 }
 
 func TestDoctorNamesTheLinkToTheController(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := replicatedCluster(t, 3, nil)
 		active := c.Quorum.Active()
@@ -151,6 +155,7 @@ func TestDoctorNamesTheLinkToTheController(t *testing.T) {
 }
 
 func TestDoctorTellsAnUnreachableBrokerFromAnUnreachableNetwork(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := replicatedCluster(t, 1, nil)
 		c.Quorum.Net.Cut("b2", "tool")
@@ -168,6 +173,7 @@ func TestDoctorTellsAnUnreachableBrokerFromAnUnreachableNetwork(t *testing.T) {
 
 // A script that iterates over the lists fails on null.
 func TestDoctorPrintsEmptyListsForAHealthyCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		report := examine(t, configOf(replicatedCluster(t, 1, nil).Quorum))
 		if !report.Healthy || report.Problems == nil || report.Notes == nil {
@@ -177,6 +183,7 @@ func TestDoctorPrintsEmptyListsForAHealthyCluster(t *testing.T) {
 }
 
 func TestDoctorChecksTheCertificateOfEveryListener(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ca, foreign := pkitest.New(t), pkitest.New(t)
 		pairs := map[int32]*pki.KeyPair{}
@@ -290,6 +297,7 @@ func throttle(t *testing.T, c *brokerdtest.Cluster, topic string, broker int32) 
 }
 
 func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("orders", 1, 2, map[string]*string{"min.insync.replicas": new("1")})
@@ -324,6 +332,7 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 }
 
 func TestDoctorRemembersTheFailedDirectoryOfABrokerThatHasExited(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := replicatedCluster(t, 3, func(cfg *brokerd.Config) { cfg.MetadataDir = t.TempDir() })
 		b := c.Broker(2)
@@ -343,6 +352,7 @@ func TestDoctorRemembersTheFailedDirectoryOfABrokerThatHasExited(t *testing.T) {
 }
 
 func TestDoctorFindsAFailedBrokerBeforeItIsFenced(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		b := c.Broker(1)
@@ -354,6 +364,7 @@ func TestDoctorFindsAFailedBrokerBeforeItIsFenced(t *testing.T) {
 }
 
 func TestDoctorFindsARollback(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		q, n, backup := c.Quorum, c.Quorum.Nodes[0], t.TempDir()
@@ -372,6 +383,7 @@ func TestDoctorFindsARollback(t *testing.T) {
 }
 
 func TestDoctorNamesPartitionsWithFewerReplicasThanMinISR(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("orders", 1, 2, nil)

@@ -133,6 +133,7 @@ func examineNodes(t *testing.T, c *quorumtest.Cluster) []*Problem {
 }
 
 func TestDoctorFindsAChangedAddress(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		checkCause(t, examineNodes(t, c), "", "")
@@ -148,6 +149,7 @@ func TestDoctorFindsAChangedAddress(t *testing.T) {
 }
 
 func TestDoctorFindsADiskOfAnotherCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, other := quorumtest.New(t, 3, nil), quorumtest.New(t, 1, nil)
 		other.Crash(other.Nodes[0])
@@ -199,6 +201,7 @@ func TestInterruptedRecoveryDoesNotLookLikeAnEmptyDisk(t *testing.T) {
 }
 
 func TestDoctorFindsADiskFromABackup(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		n, backup := c.Nodes[2], filepath.Join(t.TempDir(), "backup")

@@ -16,7 +16,7 @@ import (
 
 var (
 	seedFlag  = flag.Uint64("sim.seed", 0, "run only this seed")
-	freshFlag = flag.Duration("sim.fresh", 0, "how long to run fresh seeds; 0 is 4 s, or 55 s in CI")
+	freshFlag = flag.Int("sim.fresh", 0, "how many fresh seeds to run; 0 is 4, or 50 in CI")
 	seedsFlag = flag.Uint64("sim.seeds", 3, "how many of the first seeds TestSeedsHold runs")
 	hourFlag  = flag.Bool("sim.hour", false, "run an hour of a cluster of 5 quorum nodes and 10 brokers")
 )
@@ -30,7 +30,7 @@ func report(t *testing.T, s *Sim, v *Violation) {
 // TestFreshSeeds runs random seeds.
 func TestFreshSeeds(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs for a fixed time; TestSeedsHold runs fixed seeds")
+		t.Skip("TestSeedsHold runs fixed seeds")
 	}
 	if *seedFlag != 0 {
 		s := New(DefaultOptions(*seedFlag))
@@ -40,18 +40,18 @@ func TestFreshSeeds(t *testing.T) {
 		t.Log(s.Summary())
 		return
 	}
-	limit := 4 * time.Second
+	seeds := 4
 	if os.Getenv("SKIFF_CI") == "1" {
-		limit = 55 * time.Second
+		seeds = 50
 	}
 	if *freshFlag > 0 {
-		limit = *freshFlag
+		seeds = *freshFlag
 	}
 	first := rand.Uint64N(1<<40) + 1
 	t.Logf("seeds from %d", first)
-	acked, seeds := 0, 0
-	for began := time.Now(); time.Since(began) < limit; seeds++ {
-		s := New(DefaultOptions(first + uint64(seeds)))
+	acked := 0
+	for i := range uint64(seeds) {
+		s := New(DefaultOptions(first + i))
 		if v := s.Run(); v != nil {
 			report(t, s, v)
 		}
@@ -104,6 +104,9 @@ func rough(seed uint64) Options {
 
 // TestThePlantedFaultsAreFound adds one deliberate bug at a time. The checker must find each.
 func TestThePlantedFaultsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs about 50 seeds")
+	}
 	for _, plant := range Plants {
 		t.Run(string(plant), func(t *testing.T) {
 			options := DefaultOptions
@@ -113,22 +116,24 @@ func TestThePlantedFaultsAreFound(t *testing.T) {
 			case NeverExpire, ShrinkAlone:
 				options = rough
 			}
-			began := time.Now()
-			for seed := uint64(1); time.Since(began) < time.Minute; seed++ {
+			for seed := uint64(1); seed <= 60; seed++ {
 				o := options(seed)
 				o.Plant = plant
 				if v := New(o).Run(); v != nil {
-					t.Logf("found at seed %d after %s: %s", seed, time.Since(began).Round(time.Millisecond), v)
+					t.Logf("found at seed %d: %s", seed, v)
 					return
 				}
 			}
-			t.Fatal("not found in a minute")
+			t.Fatal("not found in 60 seeds")
 		})
 	}
 }
 
 // TestAFailureIsMadeSmaller: the shrunk run violates the same invariant with fewer faults.
 func TestAFailureIsMadeSmaller(t *testing.T) {
+	if testing.Short() {
+		t.Skip("repeats a run many times")
+	}
 	var o Options
 	var v *Violation
 	for seed := uint64(1); v == nil && seed < 20; seed++ {

@@ -9,6 +9,7 @@ import (
 )
 
 func TestBrokerWaitDoesNotTrustASilentBrokerThatIsNotFencedYet(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("orders", 3, 3, map[string]*string{"min.insync.replicas": new("3")})

@@ -16,6 +16,7 @@ import (
 )
 
 func TestARejoiningNodeIsNotALostDisk(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		time.Sleep(5 * time.Second)
@@ -32,6 +33,7 @@ func TestARejoiningNodeIsNotALostDisk(t *testing.T) {
 
 // An operator on the machine with the new disk often passes only that node's address.
 func TestInitRefusesTheEmptyNodeOfARunningQuorum(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		n := c.Others(c.Active())[0]
@@ -48,6 +50,7 @@ func TestInitRefusesTheEmptyNodeOfARunningQuorum(t *testing.T) {
 }
 
 func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		f := finderOf(c)
@@ -60,6 +63,7 @@ func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
 
 // After a restore or a recovery, partitions wait for every broker. One that is gone for good must not be a dead end.
 func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("orders", 1, 2, nil)
@@ -74,6 +78,7 @@ func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
 
 // The commands succeed, because they are safe to repeat. The operator must still learn that the node is not repaired.
 func TestAChangeThatIsNotNeededWarnsOfAFailedVoter(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		time.Sleep(5 * time.Second)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("orders", 1, 2, map[string]*string{"unclean.leader.election.enable": new("true")})

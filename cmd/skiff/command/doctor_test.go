@@ -52,6 +52,7 @@ func checkDoctor(t *testing.T, c *brokerdtest.Cluster, kind inspect.ProblemKind,
 }
 
 func TestDoctorChecksBrokersWithoutAController(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 2, nil)
 		q := c.Quorum

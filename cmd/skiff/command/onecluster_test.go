@@ -59,6 +59,7 @@ func mistypedFinder(own, other *quorumtest.Cluster) *finder {
 }
 
 func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		own, other := quorumtest.New(t, 3, nil), quorumtest.Start(t, 1, nil)
 		other.Crash(other.Nodes[0])
@@ -85,6 +86,7 @@ func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
 }
 
 func TestClusterThatRespondsLateIsNeverUsed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		own, other := quorumtest.New(t, 3, nil), quorumtest.New(t, 1, nil)
 		other.Net.Delay("c1", "tool", 2*slowNodeGrace)
@@ -104,6 +106,7 @@ func TestClusterThatRespondsLateIsNeverUsed(t *testing.T) {
 }
 
 func TestCommandsRefuseAddressesOfTwoQuorums(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		own, other := quorumtest.New(t, 3, nil), quorumtest.Start(t, 1, nil)
 		opts := other.BootstrapOptions()
@@ -119,6 +122,7 @@ func TestCommandsRefuseAddressesOfTwoQuorums(t *testing.T) {
 
 // The durations are exact, because time in a bubble passes only while every goroutine waits.
 func TestMissingNodesBarelyDelayACommand(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		check := func(what string, limit time.Duration) {

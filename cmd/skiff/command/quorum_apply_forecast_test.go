@@ -21,6 +21,7 @@ func votersFlag(nodes ...*quorumtest.Node) string {
 }
 
 func TestApplyDryRunEndsLikeTheRealRun(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		args func(*quorumtest.Cluster) string
 		code int
@@ -57,6 +58,7 @@ func TestApplyDryRunEndsLikeTheRealRun(t *testing.T) {
 }
 
 func TestApplyDryRunChecksAnInit(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
 		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 102@c1:9093", exit.CodeRefused, "101")
@@ -67,6 +69,7 @@ func TestApplyDryRunChecksAnInit(t *testing.T) {
 
 // The controller accepts each addition alone. Together with the old voter, which leaves last, they are one too many.
 func TestApplyChecksTheVoterLimitFirst(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		old := finderOf(c)

@@ -43,6 +43,7 @@ func slowDown(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, delay tim
 
 // The old voter has failed, so the new node votes before it has the history. The command must wait for both.
 func TestReplaceWaitsForTheHistoryAfterTheVote(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 20 * time.Second
 		c := quorumtest.New(t, 3, nil)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestTheQuorumIsHealthyWhenInitReturns(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		expectExit(t, finderOf(c).quorumInit(), votersFlag(c.Nodes...), exit.CodeOK, "true")
@@ -20,6 +21,7 @@ func TestTheQuorumIsHealthyWhenInitReturns(t *testing.T) {
 }
 
 func TestAddingAnUnreachableNodeIsRefused(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
 		expectExit(t, finderOf(c).quorumAdd(), "104@nowhere:9093", exit.CodeRefused, "cannot reach node 104")

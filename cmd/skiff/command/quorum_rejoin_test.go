@@ -13,6 +13,7 @@ import (
 
 // A script repairs two nodes in a row. The controller is still active for a moment after the second one has stopped.
 func TestRejoinNeverSetsAMajorityAside(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		time.Sleep(5 * time.Second)
@@ -28,6 +29,7 @@ func TestRejoinNeverSetsAMajorityAside(t *testing.T) {
 }
 
 func TestRejoinWarnsThatItNeedsLevel2(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
 		options := c.BootstrapOptions()

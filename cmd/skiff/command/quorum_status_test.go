@@ -19,6 +19,7 @@ func TestStatusShowsAnUnknownIDAsAQuestionMark(t *testing.T) {
 }
 
 func TestStatusNamesAChangedAddress(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		time.Sleep(25 * time.Second)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestTransferDryRunAcceptsOnlyAHealthyVoter(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()

@@ -11,6 +11,7 @@ import (
 )
 
 func TestARefusedCancelPrintsTheWayBack(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 4, nil)
 		f := finderOf(c.Quorum)
