@@ -66,6 +66,7 @@ type Cluster struct {
 // Start starts a cluster and waits until every node is ready.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
+	SkipIfShort(t)
 	c := &Cluster{t: t, options: o, dir: o.Dir, binary: o.Binary, log: filepath.Join(t.TempDir(), "up.log"), stopped: true}
 	if c.binary == "" {
 		c.binary = Binary(t)

@@ -34,9 +34,7 @@ type Process struct {
 // file if log is empty. With -short it skips the test.
 func StartProcess(t testing.TB, cmd *exec.Cmd, log string) *Process {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("the test starts a process")
-	}
+	SkipIfShort(t)
 	if log == "" {
 		log = filepath.Join(t.TempDir(), "output.log")
 	}

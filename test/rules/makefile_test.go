@@ -1,9 +1,7 @@
 package rules_test
 
 import (
-	"go/ast"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,13 +23,9 @@ var (
 // namesIn returns the first group of each match in a file of the tree.
 func namesIn(t *testing.T, path string, pattern *regexp.Regexp) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, path))
-	if err != nil {
-		t.Fatal(err)
-	}
 	var names []string
-	for _, match := range pattern.FindAllSubmatch(text, -1) {
-		names = append(names, string(match[1]))
+	for _, match := range pattern.FindAllStringSubmatch(readText(t, filepath.Join(root, path)), -1) {
+		names = append(names, match[1])
 	}
 	return names
 }
@@ -64,11 +58,10 @@ func TestEveryMentionedMakeCommandExists(t *testing.T) {
 			if err != nil || !slices.Contains([]string{".go", ".md", ".sh"}, filepath.Ext(path)) {
 				return err
 			}
-			text, err := os.ReadFile(path)
-			for _, name := range unknownMakeCommands(string(text), known) {
+			for _, name := range unknownMakeCommands(readText(t, path), known) {
 				t.Errorf("%s names the make target or suite %s, which does not exist", path, name)
 			}
-			return err
+			return nil
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -78,14 +71,7 @@ func TestEveryMentionedMakeCommandExists(t *testing.T) {
 
 // A smoke test or a suite whose test was renamed would pass without running anything.
 func TestRunScriptNamesTestsThatExist(t *testing.T) {
-	tests := map[string]bool{}
-	for _, s := range parseSources(t) {
-		for _, declaration := range s.file.Decls {
-			if f, ok := declaration.(*ast.FuncDecl); ok {
-				tests[f.Name.Name] = true
-			}
-		}
-	}
+	tests := functionNames(parseSources(t))
 	for _, name := range namesIn(t, "test/run.sh", regexp.MustCompile(`[\s'](Test[A-Z]\w+)`)) {
 		if !tests[name] {
 			t.Errorf("test/run.sh names %s, which does not exist", name)
