@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// scenarios is how many promises docs/scenarios.md has.
+// scenarios is how many promises quorum/controller/testdata/scenarios.md has.
 const scenarios = 86
 
 var (
@@ -21,9 +21,9 @@ var (
 	scenarioTest = regexp.MustCompile("`([^`]+)`")
 )
 
-// The scenarios in docs/scenarios.md must be numbered consecutively, and every test that they name must exist.
+// The scenarios in quorum/controller/testdata/scenarios.md must be numbered consecutively, and every test that they name must exist.
 func TestEveryScenarioHasItsTest(t *testing.T) {
-	f, err := os.Open(root + "/docs/scenarios.md")
+	f, err := os.Open(root + "/quorum/controller/testdata/scenarios.md")
 	if err != nil {
 		t.Fatal(err)
 	}
