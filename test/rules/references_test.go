@@ -17,7 +17,8 @@ import (
 const adrDir = root + "/docs/internals/adr"
 
 var (
-	namedTest = regexp.MustCompile(`\bTest[A-Z]\w+`)
+	// namedTest matches a test, and the directory of its package if that precedes it with a dot.
+	namedTest = regexp.MustCompile(`(?:\b(?:brokerd|cmd|fsm|internal|quorum|test)(?:/\w+)*\.)?\bTest[A-Z]\w+`)
 	namedFile = regexp.MustCompile(`(?:^|[^\w/.-])((?:brokerd|cmd|fsm|internal|packaging|proto|quorum|skifftest|test)/[\w/.-]+\.(?:go|txt|proto|sh))\b`)
 	namedADR  = regexp.MustCompile(`\bADRs? (\d{4})`)
 	// namedPage matches a path from the top of the tree, as in: "Two quorums" in docs/operate/recovery.md.
@@ -87,13 +88,13 @@ func brokenLinks(text, path string) (broken []string) {
 	return broken
 }
 
-// functionNames returns the names of all functions, including the tests.
+// functionNames returns the names of all functions, including the tests, alone and as DIRECTORY.NAME.
 func functionNames(sources []source) map[string]bool {
 	names := map[string]bool{}
 	for _, s := range sources {
 		for _, declaration := range s.file.Decls {
 			if f, ok := declaration.(*ast.FuncDecl); ok {
-				names[f.Name.Name] = true
+				names[f.Name.Name], names[filepath.Dir(s.path)+"."+f.Name.Name] = true, true
 			}
 		}
 	}
@@ -127,6 +128,26 @@ func readText(t *testing.T, path string) string {
 	return string(text)
 }
 
+// scenariosPage lists the behaviours of Kafka's controller, numbered from T1 to T<scenarios>.
+const (
+	scenariosPage = root + "/quorum/controller/testdata/scenarios.md"
+	scenarios     = 86
+)
+
+// testedScenario matches a row with a number, a behaviour, and at least one script or test.
+var testedScenario = regexp.MustCompile("(?m)^\\| T(\\d+) \\| [^|\\s][^|\\n]*\\|[^|\\n]*\\.(?:txt|Test\\w+)`[^|\\n]*\\|$")
+
+// testedScenarios returns the number of rows that name a test, up to the first gap in their numbers.
+func testedScenarios(text string) (n int) {
+	for _, row := range testedScenario.FindAllStringSubmatch(text, -1) {
+		if row[1] != strconv.Itoa(n+1) {
+			break
+		}
+		n++
+	}
+	return n
+}
+
 // TestDocumentsNameWhatExists keeps the documents correct when tests, files and headings are renamed.
 func TestDocumentsNameWhatExists(t *testing.T) {
 	functions := functionNames(parseSources(t))
@@ -134,6 +155,9 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 		for _, name := range slices.Concat(missingPages(text), missingCode(text, functions), brokenLinks(text, path)) {
 			t.Errorf("%s names %s, which does not exist", path, name)
 		}
+	}
+	if n := testedScenarios(readText(t, scenariosPage)); n != scenarios {
+		t.Errorf("%s names tests for T1 to T%d, want up to T%d", scenariosPage, n, scenarios)
 	}
 }
 
@@ -179,6 +203,12 @@ func TestBrokenReferencesAreFound(t *testing.T) {
 	}
 	if len(got) != 10 || slices.ContainsFunc(got, right) {
 		t.Errorf("got %q, want the 10 references in %s to what is gone", got, path)
+	}
+	if got := missingCode("fsm."+t.Name()+" test/rules."+t.Name(), functionNames(parseSources(t))); !slices.Equal(got, []string{"fsm." + t.Name()}) {
+		t.Errorf("got %q, want the test of the wrong package", got)
+	}
+	if n := testedScenarios("| T1 | a | `a.txt` |\n| T2 | b | differs |\n| T3 | c | `c.txt` |"); n != 1 {
+		t.Errorf("%d scenarios count as tested, want only the first", n)
 	}
 }
 
