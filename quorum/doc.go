@@ -19,7 +19,7 @@
 //	peers*                 addresses of the members: finding, registering, changing, proving; exit of a removed node
 //	voters*                adding, replacing and removing voters; auto-join
 //	snapshot_*             when Raft snapshots are taken; download and archive
-//	rollback*              detecting that all disks went back in time
+//	rollback*              detecting that all disks went back in time; for one disk, see transport/lostentries.go
 //	restore_*, recovery_*  this node's side of a restore and a recovery
 //	successor*             a restore or a recovery has replaced this quorum
 //	disk_*                 a full disk, a hung disk, a deleted data directory

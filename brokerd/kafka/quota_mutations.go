@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -51,35 +49,5 @@ func forwardMutation[T mutationResult, P mutationResponse[T]](ctx context.Contex
 		case <-ctx.Done():
 			return resp, fmt.Errorf("wait for the controller_mutation_rate quota: %w", ctx.Err())
 		}
-	}
-}
-
-// throttleTime returns the throttle time in a response, or 0.
-func throttleTime(resp kmsg.Response) time.Duration {
-	throttled, ok := resp.(kmsg.ThrottleResponse)
-	if !ok {
-		return 0
-	}
-	ms, _ := throttled.Throttle()
-	return time.Duration(ms) * time.Millisecond
-}
-
-// throttle stops reading from the connection for a response's throttle time (KIP-219). The pause is capped at the idle
-// timeout, and ends early on a disconnect or shutdown.
-func (c *conn) throttle(ctx context.Context, pause time.Duration) {
-	if pause <= 0 {
-		return
-	}
-	ctx, done := c.watch(ctx)
-	defer done()
-	if idle := c.server.limits.IdleTimeout; idle > 0 {
-		pause = min(pause, idle)
-	}
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	case <-c.server.draining.Done():
 	}
 }
