@@ -186,7 +186,11 @@ func topicPolicy(p config.TopicPolicy) controller.CreateTopicPolicy {
 // exitError adds an exit code and a next step to the error that stopped the node.
 func exitError(err error) error {
 	var stop *exit.Error
+	var file *fs.PathError
 	switch {
+	case errors.As(err, &stop) && stop.Code == exit.CodeUsage && errors.As(err, &file):
+		// systemd does not restart after a usage error, but certificates can be mounted late during a boot.
+		return &exit.Error{Code: exit.CodeFailed, Cause: stop.Cause, Fix: stop.Fix, Err: err}
 	case errors.As(err, &stop):
 		return stop
 	case errors.Is(err, disk.ErrLocked):
@@ -196,7 +200,6 @@ func exitError(err error) error {
 	case err == nil:
 		return nil
 	}
-	var file *fs.PathError
 	if errors.As(err, &file) {
 		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: "check that the data directory exists and that this user may write to it", Err: err}
 	}
