@@ -96,7 +96,7 @@ func (r *recovering) run(ctx context.Context) error {
 		if !isDirectory(dir) { // a snapshot may contain entries that were never committed
 			return exit.Failed(omitWitnessFix, "witness %s is not a directory", dir)
 		}
-		found, err := readWitness("directory "+dir, dir)
+		found, err := readWitness("directory "+dir, dir, true)
 		if err != nil {
 			return exit.Failed(omitWitnessFix, "witness %s: %v", dir, err)
 		}

@@ -93,7 +93,7 @@ func (r *restoring) list(plan *fsm.RepairPlan) {
 func (r *restoring) readWitnesses() ([]recovery.Witness, error) {
 	var list []recovery.Witness
 	for _, path := range r.witnesses {
-		w, err := readWitness(path, path)
+		w, err := readWitness(path, path, false)
 		if err != nil {
 			return nil, exit.Failed(omitWitnessFix, "witness %s: %v", path, err)
 		}

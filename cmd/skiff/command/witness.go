@@ -17,8 +17,8 @@ import (
 )
 
 // readWitness reads the argument of --witness: a snapshot file, or the data directory of a stopped quorum node or of
-// a broker.
-func readWitness(name, path string) (bootstrap.Copy, error) {
+// a broker. Only a recovery needs a node's Raft state. A restore does not read it, so damage there costs it no witness.
+func readWitness(name, path string, withRaftState bool) (bootstrap.Copy, error) {
 	if !isDirectory(path) {
 		f, err := os.Open(path)
 		if err != nil {
@@ -35,7 +35,7 @@ func readWitness(name, path string) (bootstrap.Copy, error) {
 	if err != nil {
 		return bootstrap.Copy{}, err
 	}
-	if from.raft != nil {
+	if from.raft != nil && withRaftState {
 		summary, err := from.raft.Summary(path, nil)
 		if err != nil {
 			return bootstrap.Copy{}, err
