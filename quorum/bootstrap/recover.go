@@ -141,6 +141,9 @@ func (f *recoverFlow) decide(ctx context.Context) error {
 // checkMajorityLost completes the evidence of a survey and checks it. It returns the members that did not respond at all.
 func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreachable []int32, err error) {
 	s.Lineage, s.Members, s.Lost = f.choice.Source.Lineage, f.choice.Members(f.image), f.Lost
+	if err := s.CheckSurvivors(); err != nil {
+		return nil, err
+	}
 	if s.Sighting, err = f.askBrokers(ctx, f.image, f.AskBroker); err != nil {
 		return nil, err
 	}

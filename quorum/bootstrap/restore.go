@@ -92,12 +92,13 @@ func (f *flow) refuseIfRunning(ctx context.Context) (err error) {
 	if e.Nodes, err = f.running(ctx, f.restore.Image.ClusterID()); err != nil {
 		return err
 	}
-	if !e.Permitted() {
-		if e.Sighting, err = f.askBrokers(ctx, f.restore.Image, f.restore.AskBroker); err != nil {
-			return err
-		}
+	if f.restore.running, err = recovery.CheckRestore(e); err != nil || e.Permitted() {
+		return err // asking the brokers would change nothing, and takes seconds for each that is down
 	}
-	f.restore.running, err = recovery.CheckRestore(e)
+	if e.Sighting, err = f.askBrokers(ctx, f.restore.Image, f.restore.AskBroker); err != nil {
+		return err
+	}
+	_, err = recovery.CheckRestore(e)
 	return err
 }
 

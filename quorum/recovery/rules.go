@@ -124,11 +124,11 @@ func (e *Evidence) CheckNoLeader() error {
 	return nil
 }
 
-// CheckRecovery refuses unless all evidence, and the operator, agree that the old quorum cannot work. A silent member
-// counts as lost only if the operator names it. It returns the members that did not respond at all.
-func CheckRecovery(e Evidence) (unreachable []int32, err error) {
+// CheckSurvivors is the part of CheckRecovery that needs no Sighting. Asking brokers that are down takes seconds each,
+// so call it first.
+func (e *Evidence) CheckSurvivors() error {
 	if err := e.CheckNoLeader(); err != nil {
-		return nil, err
+		return err
 	}
 	fix := FixNoRecovery
 	for _, s := range e.Survivors {
@@ -138,19 +138,28 @@ func CheckRecovery(e Evidence) (unreachable []int32, err error) {
 	}
 	survivors := slices.DeleteFunc(slices.Clone(e.Survivors), func(s Survivor) bool { return s.Lineage != e.Lineage })
 	if ids := Electable(survivors); ids != nil && !e.RolledBack {
-		return nil, exit.Refused(fix, "the quorum has not lost its majority: nodes %s can elect a leader", JoinIDs(ids))
+		return exit.Refused(fix, "the quorum has not lost its majority: nodes %s can elect a leader", JoinIDs(ids))
 	}
 	if ids := Electable(slices.DeleteFunc(slices.Clone(survivors), func(s Survivor) bool { return s.NewVoter })); ids != nil { // possible only after a rollback
-		return nil, exit.Refused("nothing was changed; add them to --voters, or stop them and name them in --lost",
+		return exit.Refused("nothing was changed; add them to --voters, or stop them and name them in --lost",
 			"nodes %s would keep running as a second quorum", JoinIDs(ids))
 	}
 	for _, s := range survivors { // if no leader has reported the rollback, the highest offset does not identify the best copy
 		if i := slices.IndexFunc(s.Brokers, (*quorumv1.BrokerPosition).GetLost); i >= 0 && !e.RolledBack {
-			return nil, exit.Refused("nothing was changed. Choose one copy. To keep the node's metadata, stop the broker and wait 10 s. "+
+			return exit.Refused("nothing was changed. Choose one copy. To keep the node's metadata, stop the broker and wait 10 s. "+
 				"To keep the broker's metadata, start the other quorum nodes and add them to --voters. "+
 				"If their disks are lost, start this node with an empty directory instead, and stop the brokers that have followed it",
 				"the quorum's disks were rolled back: broker %d and node %d have different committed records at the same offsets", s.Brokers[i].GetBrokerId(), s.NodeID)
 		}
+	}
+	return nil
+}
+
+// CheckRecovery refuses unless all evidence, and the operator, agree that the old quorum cannot work. A silent member
+// counts as lost only if the operator names it. It returns the members that did not respond at all.
+func CheckRecovery(e Evidence) (unreachable []int32, err error) {
+	if err := e.CheckSurvivors(); err != nil {
+		return nil, err
 	}
 	if err := e.Sighting.Refusal(FixNoRecovery); err != nil {
 		return nil, err
