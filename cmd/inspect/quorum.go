@@ -98,7 +98,7 @@ func (s Quorum) TroubleOf(n Node) string {
 		return "an init, a recovery or a restore is unfinished; keep this disk"
 	case n.Lineage == "":
 		return "empty"
-	case slices.ContainsFunc(s.Problems, func(p *Problem) bool { return p.Kind == ProblemNoMajority }):
+	case !n.Ready && slices.ContainsFunc(s.Problems, func(p *Problem) bool { return p.Kind == ProblemNoMajority }):
 		return "no majority"
 	}
 	return n.Trouble

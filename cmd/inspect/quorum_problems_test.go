@@ -204,6 +204,11 @@ func TestNodeErrorsAreNotRepeated(t *testing.T) {
 	s := quorumOf(3)
 	s.silence(1)
 	s.silence(2)
+	s.diagnose()
+	if text := s.TroubleOf(s.Nodes[0]); text != "" { // a firewall can hide the other nodes from the tool alone
+		t.Errorf("a node that is ready has the line %q", text)
+	}
+	s.Nodes[0].Ready = false
 	s.Nodes[0].Trouble = "quorum: no leader; peer 102 unreachable since noon: connection refused; peer 103 unreachable since noon: connection refused"
 	s.diagnose()
 	if text := s.TroubleOf(s.Nodes[0]); text != "no majority" {
