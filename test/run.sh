@@ -68,10 +68,12 @@ suite() {
 		verbose 20m TestWipedControllerJoinsByItselfOverTLS ./test/operations -test.count 3 -join-limit 30s
 		;;
 	long/race) ## run the suites of test/ under the race detector (needs a C compiler)
-		CGO_ENABLED=1 report go_test -race -p 1 -timeout 60m ./test/...
+		build_skiff
+		PKG=./test/... report with_race -p 1 -timeout 60m
 		;;
 	long/clients) ## run the Python and Java clients and Kafka's tools, as CI does (needs pip, java 17 and mvn)
-		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients) && export SKIFF_TEST_CLIENTS
+		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)
+		export SKIFF_TEST_CLIENTS
 		verbose 20m TestPythonAndJavaClients ./test/security
 		verbose 20m 'TestOperationsPage/kafka|TestQuorumTool' ./test/operations
 		;;
@@ -186,7 +188,7 @@ with_race() {
 # selected [ARG...] runs what PKG, RUN and RACE select. A test that RUN names runs even if -short would skip it.
 selected() {
 	export PKG=${PKG:-./...}
-	if [[ -n ${RUN:-} ]]; then set -- -run "$RUN" "$@"; else set -- -short "$@"; fi
+	if [[ -n ${RUN:-} ]]; then set -- -run "$RUN" -p 1 "$@"; else set -- -short "$@"; fi
 	if [[ ${RACE:-0} == 1 ]]; then with_race "$@"; else go_test "$@" $PKG; fi
 }
 
