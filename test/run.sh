@@ -165,10 +165,14 @@ build_skiff() {
 	go build -trimpath -tags "$TAGS" -o "$SKIFF_BIN" ./cmd/skiff
 }
 
+# The smoke tests mostly wait, so they run beside the short tests. Their results follow at the end.
 tier1() {
-	local status=0
+	local status=0 results
+	results=$(mktemp)
+	go_test -p 1 -run "$smoke" "${smoke_packages[@]}" >"$results" &
 	go_test_in_memory -short -skip "$smoke" ./... || status=1
-	go_test -p 1 -run "$smoke" "${smoke_packages[@]}" || status=1
+	wait $! || status=1
+	cat "$results" && rm "$results"
 	return "$status"
 }
 

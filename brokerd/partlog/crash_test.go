@@ -306,6 +306,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 	t.Parallel()
 	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			whole := partlogtest.New()
 			s, err := tell(t, whole, flush)
 			if err != nil {

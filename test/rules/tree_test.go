@@ -37,9 +37,15 @@ func (s source) isProduct() bool {
 	return !strings.HasSuffix(s.path, "_test.go") && !under(s.path, "test")
 }
 
+// parsedSources is the result of parseSources. No test of this package is parallel, or changes it.
+var parsedSources []source
+
 // parseSources parses the hand-written Go files of all packages, whatever their build tags.
 func parseSources(t *testing.T) []source {
 	t.Helper()
+	if parsedSources != nil {
+		return parsedSources
+	}
 	var sources []source
 	set := token.NewFileSet()
 	for _, layer := range append([]string{"packaging/release", "packaging/test"}, layers...) { // packaging is a separate module
@@ -58,6 +64,7 @@ func parseSources(t *testing.T) []source {
 			sources = append(sources, source{strings.TrimPrefix(filepath.ToSlash(path), root+"/"), set, file})
 		}
 	}
+	parsedSources = sources
 	return sources
 }
 
