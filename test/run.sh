@@ -2,9 +2,9 @@
 # Runs the tests of one tier. The Makefile and .ci/run call it; docs/internals/testing.md explains the tiers.
 #
 #   test/run.sh test          tier 1: every package with -short, then the smoke tests
-#   test/run.sh race          tier 2: the packages outside test/, under the race detector
-#   test/run.sh models        tier 2: the suites of test/ that only compute
-#   test/run.sh clusters      tier 2: the suites of test/ that start processes
+#   test/run.sh computing     tier 2: the tests that only compute; those outside test/ under the race detector
+#   test/run.sh race          tier 2: the other packages outside test/, under the race detector
+#   test/run.sh clusters      tier 2: the other suites of test/, which start processes
 #   test/run.sh long [NAME]   tier 3: one long suite, or their list
 #   test/run.sh bench [NAME]  one benchmark, or their list
 #
@@ -196,7 +196,19 @@ selected() {
 	if [[ ${RACE:-0} == 1 ]]; then with_race "$@"; else go_test "$@" $PKG; fi
 }
 
-models=(./test/sim ./test/records ./test/rules)
+# These packages only compute, and no test of theirs has a real timeout. So CI can run them at the lowest priority.
+computing_suites=(./test/sim ./test/records ./test/rules)
+computing_packages=(./brokerd/brokerdtest ./brokerd/recordbatch ./fsm ./quorum/active ./quorum/controller)
+
+computing() {
+	local status=0
+	go_test "${computing_suites[@]}" || status=1
+	PKG=${computing_packages[*]} with_race || status=1
+	return "$status"
+}
+
+# except PATTERN PATTERN... lists the packages of the first pattern that are in no other.
+except() { go list "$1" | grep -vxF "$(go list "${@:2}")"; }
 
 case ${1:-} in
 --call) "${@:2}" ;;
@@ -210,11 +222,11 @@ test)
 	report tier1
 	;;
 stress) report selected -failfast -count "${COUNT:-100}" ;;
-race) PKG=$(go list ./... | grep -v '/skiff/test/') report with_race ;;
-models) report go_test "${models[@]}" ;;
+computing) report computing ;;
+race) PKG=$(except ./... ./test/... "${computing_packages[@]}") report with_race ;;
 clusters)
 	build_skiff
-	report go_test -p 1 -skip "$smoke" $(go list ./test/... | grep -vxF "$(go list "${models[@]}")")
+	report go_test -p 1 -skip "$smoke" $(except ./test/... "${computing_suites[@]}")
 	;;
 long | bench) suite "$1/${2:-}" ;;
 *)
