@@ -128,8 +128,10 @@ func (c *checker) elected(id fsm.PartitionID, was, t *partitionModel) {
 	if !was.counts(t.leader) || unproven {
 		t.lossyEpoch = t.leaderEpoch
 	}
-	if d := c.s.brokerByID(t.leader).disk(id); d != nil && d.short && was.counts(t.leader) {
-		return // it has lost power, and must register again before it can lead
+	// One change can admit a replica to the ISR, complete a reassignment, and so take the leadership from a live leader.
+	admitted := was.leader >= 0 && !slices.Contains(t.replicas, was.leader)
+	if d := c.s.brokerByID(t.leader).disk(id); d != nil && d.short && (was.counts(t.leader) || admitted) {
+		return // it has lost power, and must register again before it can lead; its records stay owed
 	}
 	for _, r := range t.owed(func(r at) bool { return !c.holds(t.leader, id, r) }) {
 		t.acked[r] = true
