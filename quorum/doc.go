@@ -18,15 +18,16 @@
 //	leadership*            starting and stopping the controller; leadership transfer
 //	peers*                 addresses of the members: finding, registering, changing, proving; exit of a removed node
 //	voters*                adding, replacing and removing voters; auto-join
-//	snapshot_*             when Raft snapshots are taken; download and archive
+//	snapshot_*             when Raft snapshots are taken; their download; the settings of package archive
 //	rollback*              detecting that all disks went back in time; for one disk, see transport/lostentries.go
 //	restore_*, recovery_*  this node's side of a restore and a recovery
 //	successor*             a restore or a recovery has replaced this quorum
 //	disk_*                 a full disk, a hung disk, a deleted data directory
-//	broker_*               probes of brokers, and their health reports
+//	broker_*               health reports of brokers; the dialer for controller/broker_probe.go
 //	status*, metrics*      Status, /readyz and Prometheus
 //
-// history, featurelevel, kafkaport and tls* connect the features of those names.
+// history, featurelevel, kafkaport and tls* connect the features of those names. Decisions about brokers, topics and
+// partitions are not here, but in package controller.
 //
 // # Concurrency
 //

@@ -119,11 +119,11 @@ var controllerEdits = []Edit{
 		New:  "ids := env.Liveness.Expired(img, env.Now)\n\tif mutated(\"sessions never end\") {\n\t\tids = nil\n\t}\n",
 	},
 	{
-		File: "quorum/controller/probe.go",
+		File: "quorum/controller/broker_probe.go",
 		Old:  "known && result == ProbeRefused",
 		New:  "known && (result == ProbeRefused || result == ProbeTimedOut && mutated(\"a probe timeout counts as a dead broker\"))",
 	},
-	either("quorum/controller/probe.go", "if %s {", "len(w.closings) <= w.disconnectLimit(img)", "mass disconnects are not detected"),
+	either("quorum/controller/broker_probe.go", "if %s {", "len(w.closings) <= w.disconnectLimit(img)", "mass disconnects are not detected"),
 }
 
 var simulatedController = []string{
