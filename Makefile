@@ -33,9 +33,10 @@ help:
 	@awk -F ':.*## ' '/^##@ / {print substr($$0, 5)} /^[a-z-]+:.*## / {printf "  %-9s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # go build -v prints a line for each package. The loop counts these lines and passes all others on.
+# The flags are those of test/run.sh, so that both share compiled packages. For a debugger, use `go build`.
 define go_build
 @echo 'building $(notdir $(1)); the first build takes a few minutes'
-@export CGO_ENABLED=0; total=$$(go list -deps $(1) | wc -l); count=0; \
+@export CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -gcflags=all=-dwarf=false"; total=$$(go list -deps $(1) | wc -l); count=0; \
 go build -v -trimpath $(2) $(1) 2>&1 | while IFS= read -r line; do \
 	if [[ $$line == *[[:space:]]* ]]; then echo "$$line" >&2; \
 	elif ((++count % 20 == 0)); then echo "  compiled $$count of at most $$((total)) packages"; fi; \

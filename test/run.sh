@@ -130,19 +130,21 @@ list() {
 : "${TAGS=invariants}"
 # args[0] is a placeholder, because the bash of macOS cannot expand an empty array under `set -u`.
 read -ra args <<<"ARGS ${ARGS:-}"
-# Without cgo, the tests share compiled packages with `make build`. Only the race detector needs cgo.
-export CGO_ENABLED=0
+# With these settings, the tests share compiled packages with `make build`. Only the race detector needs cgo. Only
+# debuggers need DWARF, and compiling is faster without it.
+GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false"
+export CGO_ENABLED=0 GOFLAGS
 # The race detector waits for a second at the end of every process, and some tests start many.
 export GORACE=atexit_sleep_ms=100
 
 # verbose TIMEOUT TESTS PACKAGE [FLAG...] runs tests and shows their log.
-verbose() { go test -trimpath -tags "$TAGS" -count=1 -v -timeout "$1" -run "$2" "$3" -args "${@:4}" "${args[@]:1}"; }
+verbose() { go test -tags "$TAGS" -count=1 -v -timeout "$1" -run "$2" "$3" -args "${@:4}" "${args[@]:1}"; }
 
 # report_file prints the absolute path of OUT, because a test runs in the directory of its package.
 report_file() { [[ ${OUT:-/} == /* ]] && echo "${OUT:-}" || echo "$PWD/$OUT"; }
 
 # go_test runs tests for report. `make lint` runs vet.
-go_test() { go test -json -trimpath -vet=off -tags "$TAGS" -shuffle=on -timeout "${TIMEOUT:-20m}" "$@"; }
+go_test() { go test -json -vet=off -tags "$TAGS" -shuffle=on -timeout "${TIMEOUT:-20m}" "$@"; }
 
 # report FUNCTION [ARG...] prints a line for each package that FUNCTION tests, then the failures and the count.
 report() { gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --raw-command -- test/run.sh --call "$@"; }
@@ -162,7 +164,7 @@ go_test_in_memory() (
 build_skiff() {
 	[[ -z ${SKIFF_BIN:-} ]] || return 0
 	export SKIFF_BIN=$PWD/bin/skiff-test
-	go build -trimpath -tags "$TAGS" -o "$SKIFF_BIN" ./cmd/skiff
+	go build -tags "$TAGS" -o "$SKIFF_BIN" ./cmd/skiff
 }
 
 # The smoke tests mostly wait, so they run beside the short tests. Their results follow at the end.
