@@ -204,6 +204,7 @@ func TestNodeErrorsAreNotRepeated(t *testing.T) {
 	s := quorumOf(3)
 	s.silence(1)
 	s.silence(2)
+	s.Nodes[0].Ready = true
 	s.diagnose()
 	if text := s.TroubleOf(s.Nodes[0]); text != "" { // a firewall can hide the other nodes from the tool alone
 		t.Errorf("a node that is ready has the line %q", text)
