@@ -70,6 +70,23 @@ func TestHighWatermarkWaitsForAFollowerWithinTheLagTime(t *testing.T) {
 	}
 }
 
+// The controller may have accepted the proposal already, and may then elect the follower (I15).
+func TestHighWatermarkWaitsForAProposedFollowerThatIsLateOrFenced(t *testing.T) {
+	l := ledBy1(1)
+	mustFetch(t, l, fetchAt(2, 100), at(1))
+	if _, ok := l.maybeExpand(2, at(1)); !ok {
+		t.Fatal("broker 2 was not proposed for the ISR")
+	}
+	l.setLocalEnd(110)
+	fenced := at(2)
+	fenced.member = func(id int32) (int64, bool) { return 10 + int64(id), id != 2 }
+	for name, v := range map[string]view{"late": at(60), "fenced": fenced} {
+		if l.advance(v); l.high != 100 {
+			t.Fatalf("high watermark %d, want 100: broker 2 is %s, but may be in the ISR", l.high, name)
+		}
+	}
+}
+
 func TestExpandNeedsTheEpochStart(t *testing.T) {
 	l := ledBy1(1)
 	mustFetch(t, l, fetchAt(2, 99), at(1))
