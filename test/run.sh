@@ -172,7 +172,8 @@ tier1() {
 	local status=0 results
 	results=$(mktemp)
 	go_test -p 1 -run "$smoke" "${smoke_packages[@]}" >"$results" &
-	go_test_in_memory -short -skip "$smoke" ./... || status=1
+	# Under -short, package rapid divides the 100 cases of a model test by 5 and their 30 steps by 2. That misses faults.
+	RAPID_CHECKS=500 RAPID_STEPS=60 go_test_in_memory -short -skip "$smoke" ./... || status=1
 	wait $! || status=1
 	cat "$results" && rm "$results"
 	return "$status"
