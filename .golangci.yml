@@ -67,6 +67,7 @@ linters:
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/shard/machine
+            - github.com/skiffmq/skiff/fsm
             - github.com/twmb/franz-go/pkg/kerr
             - github.com/twmb/franz-go/pkg/kmsg
     errcheck:

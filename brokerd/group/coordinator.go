@@ -55,7 +55,7 @@ func New(cfg Config) *Coordinator {
 	shards := shard.NewSet(shard.Config{
 		Topic: OffsetsTopic, PartitionOf: PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
 		Refuse: state.Refuse, WhileLoading: whileLoading,
-		NewMachine: func() machine.Machine {
+		NewMachine: func(fsm.PartitionID, int32) machine.Machine {
 			return state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
 		},
 	})

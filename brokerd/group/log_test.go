@@ -69,21 +69,28 @@ func (l *fakeLog) Append(id fsm.PartitionID, records []byte, o replica.AppendOpt
 	return a, err
 }
 
-func (l *fakeLog) AwaitReplicated(ctx context.Context, appended []replica.Appended) []error {
+func (l *fakeLog) AwaitReplicated(ctx context.Context, appended []replica.Appended) (errs []error) {
+	for _, a := range appended {
+		errs = append(errs, l.await(ctx, a))
+	}
+	return errs
+}
+
+func (l *fakeLog) await(ctx context.Context, a replica.Appended) error {
 	for {
 		l.mu.Lock()
-		lost, high, after, changed := l.leads(appended[0].LeaderEpoch), l.high, l.after, l.changed
+		lost, high, after, changed := l.leads(a.LeaderEpoch), l.high, l.after, l.changed
 		l.mu.Unlock()
 		if lost != nil {
-			return []error{replica.ErrNotLeaderOrFollower}
+			return replica.ErrNotLeaderOrFollower
 		}
-		if high > appended[0].LastOffset {
-			return []error{after}
+		if high > a.LastOffset {
+			return after
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return []error{replica.ErrRequestTimedOut}
+			return replica.ErrRequestTimedOut
 		}
 	}
 }

@@ -3,8 +3,9 @@
 //
 // # Goroutines
 //
-//	Shard.run     one per partition led by this broker: loads the partition, then owns its machine
-//	Shard.append  at most one per shard: appends the queued writes and waits for the in-sync replicas
+//	Shard.run    one per partition led by this broker: loads the partition, then owns its machine
+//	Shard.write  one per loaded shard: appends one round of writes at a time, and waits for the in-sync replicas
+//	jobs         one per job of a machine; they end with the machine
 //
 // A shard lasts for one leader epoch; [Set.Apply] starts and stops it. When it stops, waiting requests get
 // NOT_COORDINATOR and their clients look up the new coordinator. Only requests that write wait for the log, so a slow

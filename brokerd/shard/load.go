@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
@@ -23,86 +25,103 @@ const (
 	reloadPause = 100 * time.Millisecond
 )
 
-// load reads the partition and retries until it succeeds. It returns false if the shard is stopped first.
-func (s *Shard) load() bool {
+// load reads the partition into a new machine, and retries until it succeeds. It returns nil if the shard is stopped
+// first.
+func (s *Shard) load() machine.Machine {
 	begun := time.Now()
 	for {
-		s.machine = s.cfg.NewMachine()
-		records, err := s.read()
-		if s.life.Err() != nil {
-			return false
+		l := Loader{Machine: s.cfg.NewMachine(s.id, s.leaderEpoch), Logger: s.logger}
+		err := s.read(&l)
+		if err == nil && s.life.Err() == nil {
+			s.logger.Info("loaded coordinator state", "records", l.records, "duration", time.Since(begun))
+			return l.Machine
 		}
-		if err == nil {
-			s.machine.Loaded(time.Now())
-			s.logger.Info("loaded coordinator state", "records", records, "duration", time.Since(begun))
-			return true
+		l.Machine.Release()
+		if s.life.Err() == nil {
+			s.logger.Warn("cannot load coordinator state", "error", err)
 		}
-		s.logger.Warn("cannot load coordinator state", "error", err)
 		if !sleep.For(s.life, loadPause) {
-			return false
+			return nil
 		}
 	}
 }
 
-// read replays the log from its start offset to the high watermark.
-func (s *Shard) read() (records int, err error) {
+// read replays the log from its start offset to the high watermark, including open transactions. After a write with an
+// unknown outcome it waits for that write, which would otherwise commit without the machine having seen it.
+func (s *Shard) read(l *Loader) error {
 	start, err := s.cfg.Replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampEarliest})
 	if err != nil {
-		return 0, fmt.Errorf("get the log start offset: %w", err)
+		return fmt.Errorf("get the log start offset: %w", err)
 	}
-	offset := start.Offset
+	l.Next = start.Offset
 	for s.life.Err() == nil {
 		end, err := s.cfg.Replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampLatest})
 		if err != nil && !errors.Is(err, replica.ErrOffsetNotAvailable) {
-			return records, fmt.Errorf("get the high watermark: %w", err)
+			return fmt.Errorf("get the high watermark: %w", err)
 		}
-		if err == nil && offset >= end.Offset {
-			return records, nil
+		if err == nil && l.Next >= max(end.Offset, s.written) {
+			return nil
 		}
 		res := s.cfg.Replicas.Fetch(s.life, replica.FetchRequest{
 			ReplicaID: replica.ConsumerReplicaID, ReplicaEpoch: -1, MaxWait: loadWait, MinBytes: 1, MaxBytes: loadBytes,
-			Partitions: []replica.FetchPartition{{ID: s.id, Offset: offset, CurrentLeaderEpoch: s.leaderEpoch, LastFetchedEpoch: -1, MaxBytes: loadBytes}},
+			Partitions: []replica.FetchPartition{{ID: s.id, Offset: l.Next, CurrentLeaderEpoch: s.leaderEpoch, LastFetchedEpoch: -1, MaxBytes: loadBytes}},
 		})[0]
 		if res.Err != nil {
-			return records, fmt.Errorf("read from offset %d: %w", offset, res.Err)
+			return fmt.Errorf("read from offset %d: %w", l.Next, res.Err)
 		}
-		for b, err := range recordbatch.Split(res.Records) {
-			if err != nil {
-				return records, fmt.Errorf("read from offset %d: %w", offset, err)
-			}
-			n, next, err := s.loadBatch(b, offset)
-			if err != nil {
-				return records, err
-			}
-			records, offset = records+n, next
+		if err := l.Load(res.Records); err != nil {
+			return err
 		}
 	}
-	return records, s.life.Err()
+	return s.life.Err()
 }
 
-// loadBatch replays the records of a batch, starting at offset from, and returns the next offset. It skips malformed
-// records, because one bad record must not make the whole partition unavailable.
-func (s *Shard) loadBatch(b []byte, from int64) (records int, next int64, err error) {
+// Loader replays record batches into a machine.
+type Loader struct {
+	Machine machine.Machine
+	Logger  hclog.Logger
+	// Next is the offset of the next record to replay.
+	Next    int64
+	records int
+}
+
+// Load replays the record batches of one read, and advances Next.
+func (l *Loader) Load(batches []byte) error {
+	for b, err := range recordbatch.Split(batches) {
+		if err == nil {
+			err = l.loadBatch(b)
+		}
+		if err != nil {
+			return fmt.Errorf("read the batch at offset %d: %w", l.Next, err)
+		}
+	}
+	return nil
+}
+
+func (l *Loader) loadBatch(b []byte) error {
 	h, err := recordbatch.Parse(b)
 	if err != nil {
-		return 0, from, fmt.Errorf("batch at offset %d: %w", from, err)
+		return err
 	}
-	next = h.LastOffset() + 1
-	if h.IsControl() {
-		return 0, next, nil
-	}
-	err = recordbatch.Iterate(b, loadBytesMax, func(r recordbatch.Record) bool {
-		if r.Offset < from {
+	if !h.IsControl() {
+		err = recordbatch.Iterate(b, loadBytesMax, func(r recordbatch.Record) bool {
+			l.loadRecord(machine.Stored{Record: machine.Record{Key: r.Key, Value: r.Value}, Offset: r.Offset})
 			return true
-		}
-		records++
-		if err := s.machine.Load(machine.Record{Key: r.Key, Value: r.Value}); err != nil {
-			s.logger.Error("skipped a malformed coordinator record", "offset", r.Offset, "error", err)
-		}
-		return true
-	})
-	if err != nil {
-		return records, from, fmt.Errorf("batch at offset %d: %w", h.BaseOffset, err)
+		})
 	}
-	return records, next, nil
+	if err == nil {
+		l.Next = h.LastOffset() + 1
+	}
+	return err
+}
+
+// loadRecord only logs a malformed record, because one record must not make the whole partition unavailable.
+func (l *Loader) loadRecord(r machine.Stored) {
+	if r.Offset < l.Next {
+		return
+	}
+	l.records++
+	if err := l.Machine.Load(r); err != nil {
+		l.Logger.Error("cannot load a coordinator record", "offset", r.Offset, "error", err)
+	}
 }

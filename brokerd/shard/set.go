@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Config configures a Set. All fields are required.
+// Config configures a Set. All fields except RunJob are required.
 type Config struct {
 	// Topic is the name of the topic that stores the state.
 	Topic string
@@ -26,7 +27,10 @@ type Config struct {
 	// Replicas are the partitions that this broker holds.
 	Replicas Replicas
 	// NewMachine returns an empty machine. Each shard calls it before each attempt to load its partition.
-	NewMachine func() machine.Machine
+	NewMachine func(id fsm.PartitionID, leaderEpoch int32) machine.Machine
+	// RunJob runs a job on its own goroutine, and stores the result in it. ctx ends when the machine stops; the job is
+	// then dropped.
+	RunJob func(ctx context.Context, j machine.Job)
 	// Refuse returns an error response to a request.
 	Refuse func(kmsg.Request, *kerr.Error) kmsg.Response
 	// WhileLoading returns the response to a request that arrives while its partition is being loaded.
@@ -36,7 +40,7 @@ type Config struct {
 
 // Replicas is the part of replica.Manager that shards use.
 type Replicas interface {
-	Append(id fsm.PartitionID, records []byte, opts replica.AppendOptions) (replica.Appended, error)
+	Appender
 	AwaitReplicated(ctx context.Context, appended []replica.Appended) []error
 	Fetch(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
 	ListOffset(id fsm.PartitionID, query replica.ListOffsetQuery) (replica.ListOffsetResult, error)
@@ -48,6 +52,8 @@ type Set struct {
 	cfg Config
 	// topic is the topic as of the last Apply. Only the goroutine that calls Apply uses it.
 	topic *fsm.Topic
+	// image is the image of the last Apply.
+	image atomic.Pointer[fsm.Image]
 	// running counts the shards' goroutines.
 	running sync.WaitGroup
 
@@ -61,9 +67,16 @@ type Set struct {
 // NewSet returns a Set. It has no shards until Apply is called.
 func NewSet(cfg Config) *Set { return &Set{cfg: cfg, shards: map[int32]*Shard{}} }
 
-// Apply starts and stops shards to match the partition leaders in img. It does not block. Call it from a single
-// goroutine, after the replica manager has applied the same image.
+// Apply starts and stops shards to match the partition leaders in img, and passes img to their machines. It does not
+// block. Call it from a single goroutine, after the replica manager has applied the same image.
 func (set *Set) Apply(img *fsm.Image) {
+	set.image.Store(img)
+	for _, s := range set.All() {
+		select {
+		case s.imageChanged <- struct{}{}:
+		default:
+		}
+	}
 	topic, _ := img.TopicByName(set.cfg.Topic)
 	if topic == set.topic {
 		return // images share unchanged topics
@@ -99,7 +112,7 @@ func (set *Set) Lead(topic fsm.UUID, partitions int32, epochs map[int32]int32) {
 	}
 	for i, epoch := range epochs {
 		if set.shards[i] == nil {
-			set.shards[i] = newShard(&set.cfg, fsm.PartitionID{Topic: topic, Partition: i}, epoch)
+			set.shards[i] = newShard(set, fsm.PartitionID{Topic: topic, Partition: i}, epoch)
 			set.running.Go(set.shards[i].run)
 		}
 	}
@@ -124,6 +137,16 @@ func (set *Set) Find(key string) *Shard {
 		return nil
 	}
 	return set.shards[set.cfg.PartitionOf(key, set.partitions)]
+}
+
+// Of returns the shard of a partition, or nil if this broker does not lead it.
+func (set *Set) Of(id fsm.PartitionID) *Shard {
+	set.mu.RLock()
+	defer set.mu.RUnlock()
+	if s := set.shards[id.Partition]; s != nil && s.id == id {
+		return s
+	}
+	return nil
 }
 
 // All returns the current shards, in no particular order.

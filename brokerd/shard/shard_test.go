@@ -25,11 +25,11 @@ type counter struct {
 	waiting         *machine.Call
 }
 
-func (c *counter) Load(machine.Record) error { c.records++; return nil }
-func (c *counter) Loaded(time.Time)          {}
-func (c *counter) Next() time.Time           { return time.Now().Add(time.Hour) }
-func (c *counter) Size() (keys, items int)   { return 1, c.records }
-func (c *counter) Release()                  {}
+func (c *counter) Load(machine.Stored) error                        { c.records++; return nil }
+func (c *counter) Loaded(time.Time, *fsm.Image) (e machine.Effects) { return e }
+func (c *counter) Next() time.Time                                  { return time.Now().Add(time.Hour) }
+func (c *counter) Size() (keys, items int)                          { return 1, c.records }
+func (c *counter) Release()                                         {}
 
 func (c *counter) Handle(_ time.Time, call *machine.Call) machine.Effects {
 	c.waiting = call
@@ -74,7 +74,7 @@ func TestAnyMachineKeepsItsStateAcrossLeaderEpochs(t *testing.T) {
 		set := NewSet(Config{
 			Topic: "counters", Replicas: &shortLog{}, Logger: hclog.NewNullLogger(),
 			PartitionOf: func(key string, partitions int32) int32 { return int32(len(key)) % partitions },
-			NewMachine:  func() machine.Machine { return &counter{} },
+			NewMachine:  func(fsm.PartitionID, int32) machine.Machine { return &counter{} },
 			Refuse: func(_ kmsg.Request, err *kerr.Error) kmsg.Response {
 				return &kmsg.InitProducerIDResponse{ErrorCode: err.Code}
 			},

@@ -28,10 +28,10 @@ func FuzzLoad(f *testing.F) {
 			r.Value = nil
 		}
 		s := New(Limits{}.WithDefaults(), ledger{}, rand.New(rand.NewPCG(1, 2)))
-		if err := s.Load(r); err != nil {
+		if err := s.Load(machine.Stored{Record: r}); err != nil {
 			return
 		}
-		s.Loaded(now)
+		s.Loaded(now, nil)
 		s.check(t)
 		e, _ := decode(r)
 		if e.offset == nil {

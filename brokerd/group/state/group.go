@@ -67,14 +67,13 @@ type group struct {
 	// recorded is set if the log has a group metadata record for this group.
 	recorded bool
 
-	// wake is the time of the next timeout check. alarm is the group's index in the timer heap, or -1.
-	wake  time.Time
-	alarm int
+	// Timer schedules the next timeout check.
+	machine.Timer
 }
 
 func newGroup(id string, now time.Time) *group {
 	return &group{
-		id: id, phase: empty, since: now, alarm: -1, members: map[string]*member{}, static: map[string]string{}, pending: map[string]pendingMember{},
+		id: id, phase: empty, since: now, members: map[string]*member{}, static: map[string]string{}, pending: map[string]pendingMember{},
 		offsets: map[Partition]Offset{}, committing: map[Partition]int{},
 	}
 }

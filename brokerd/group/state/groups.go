@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
+	"github.com/skiffmq/skiff/fsm"
 )
 
 // Groups holds the groups of one partition of __consumer_offsets. It is not safe for concurrent use.
@@ -16,7 +17,7 @@ type Groups struct {
 	budget Budget
 	random *rand.Rand
 	groups map[string]*group
-	alarms alarms
+	timers machine.Timers[*group]
 	// offsets counts the committed offsets of all groups.
 	offsets int
 	// cleanup is the time of the next check for expired offsets.
@@ -80,9 +81,15 @@ func (s *Groups) CompleteWrite(now time.Time, w *machine.Write, o machine.Outcom
 	return s.effects()
 }
 
+// SetImage implements [machine.Machine]. Classic groups do not depend on the metadata.
+func (s *Groups) SetImage(time.Time, *fsm.Image) machine.Effects { return machine.Effects{} }
+
+// CompleteJob implements [machine.Machine]. Classic groups start no jobs.
+func (s *Groups) CompleteJob(time.Time, machine.Job) machine.Effects { return machine.Effects{} }
+
 // Next returns when [Groups.Tick] must be called next.
 func (s *Groups) Next() time.Time {
-	if next, ok := s.alarms.first(); ok && next.Before(s.cleanup) {
+	if next := s.timers.Next(); !next.IsZero() && next.Before(s.cleanup) {
 		return next
 	}
 	return s.cleanup
@@ -92,14 +99,14 @@ func (s *Groups) Next() time.Time {
 func (s *Groups) Tick(now time.Time) machine.Effects {
 	s.now = now
 	for {
-		g := s.alarms.due(now)
-		if g == nil {
+		g, due := s.timers.Due(now)
+		if !due {
 			break
 		}
 		s.handleTimeouts(g)
 		s.account(g)
 		if at, ok := g.nextDeadline(); ok {
-			s.alarms.set(g, at)
+			s.timers.Set(g, at)
 		}
 		s.dropIfUnused(g)
 	}
@@ -148,14 +155,10 @@ func (s *Groups) dropIfUnused(g *group) {
 	if len(g.members)+len(g.pending)+len(g.offsets)+g.writes > 0 || g.recorded || s.groups[g.id] != g {
 		return
 	}
-	s.alarms.remove(g)
+	s.timers.Remove(g)
 	s.charge(g, nil)
 	delete(s.groups, g.id)
 }
 
 // arm schedules a timeout check of the group no later than at.
-func (s *Groups) arm(g *group, at time.Time) {
-	if g.alarm < 0 || at.Before(g.wake) {
-		s.alarms.set(g, at)
-	}
-}
+func (s *Groups) arm(g *group, at time.Time) { s.timers.Arm(g, at) }

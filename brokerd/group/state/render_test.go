@@ -151,8 +151,8 @@ func (s *Groups) check(t tester) {
 				t.Errorf("group %s is %s and member %s waits: to join %t, to sync %t", id, g.phase, m.id, m.joining != nil, m.syncing != nil)
 			}
 		}
-		if at, due := g.nextDeadline(); due && (g.alarm < 0 || g.wake.After(at)) {
-			t.Errorf("group %s is checked at %s but has a deadline at %s", id, g.wake, at)
+		if at, due := g.nextDeadline(); due && (g.At().IsZero() || g.At().After(at)) {
+			t.Errorf("group %s is checked at %s but has a deadline at %s", id, g.At(), at)
 		}
 		if len(g.members)+len(g.pending)+len(g.offsets)+g.writes == 0 && !g.recorded {
 			t.Errorf("group %s is unused but was not dropped", id)

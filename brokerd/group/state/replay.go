@@ -1,17 +1,19 @@
 package state
 
 import (
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
+	"github.com/skiffmq/skiff/fsm"
 )
 
 // Load replays one record. The caller must load the whole log, in order, before the first request.
-func (s *Groups) Load(r machine.Record) error {
-	e, err := decode(r)
+func (s *Groups) Load(r machine.Stored) error {
+	e, err := decode(r.Record)
 	if err != nil || e.partition == nil && !e.isGroup {
 		return err
 	}
@@ -23,16 +25,18 @@ func (s *Groups) Load(r machine.Record) error {
 }
 
 // Loaded finishes loading. Each restored member gets a full session timeout to find this coordinator.
-func (s *Groups) Loaded(now time.Time) {
+func (s *Groups) Loaded(now time.Time, _ *fsm.Image) machine.Effects {
 	s.now = now
 	s.cleanup = now.Add(s.limits.CleanupInterval)
-	for _, g := range s.groups {
+	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+		g := s.groups[id]
 		for _, m := range g.members {
 			s.touch(g, m)
 		}
 		s.account(g)
 		s.dropIfUnused(g)
 	}
+	return s.effects()
 }
 
 // fold applies a committed record that this coordinator wrote.

@@ -79,11 +79,11 @@ func newWorld(t tester) *world {
 func (w *world) restart() {
 	w.groups = New(w.limits, ledger{}, rand.New(rand.NewPCG(uint64(len(w.log)), uint64(len(w.names)))))
 	for _, r := range w.log {
-		if err := w.groups.Load(r); err != nil {
+		if err := w.groups.Load(machine.Stored{Record: r}); err != nil {
 			w.t.Fatalf("load: %v", err)
 		}
 	}
-	w.groups.Loaded(w.now)
+	w.groups.Loaded(w.now, nil)
 	w.held = nil
 }
 
