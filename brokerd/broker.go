@@ -64,6 +64,9 @@ type Broker struct {
 	// outOfSync says why this process has not been in sync yet. It is nil from the first time that it was.
 	outOfSync atomic.Pointer[string]
 
+	// level is the highest level of skiff.version in a meta file or in an image.
+	level atomic.Int32
+
 	// identityWriter is the semaphore of changeIdentity.
 	identityWriter chan struct{}
 
@@ -80,8 +83,8 @@ type Broker struct {
 	past     *fsm.Image
 	// claimEpoch is the controller epoch of the last claim seen.
 	claimEpoch int64
-	// level is the highest level that was passed to storeLevel.
-	level int32
+	// storedLevel is the highest level that was passed to storeLevel.
+	storedLevel int32
 }
 
 // MetadataName is the default subdirectory for the metadata log.
@@ -117,6 +120,7 @@ func Open(cfg Config) (_ *Broker, err error) {
 	if b.directories, err = openDirectories(cfg.Dirs, cfg.MetadataDir, cfg.NodeID); err != nil {
 		return nil, err
 	}
+	b.level.Store(b.directories.level())
 	b.restrictFiles()
 	if err := b.bind(); err != nil {
 		return nil, err
@@ -233,7 +237,7 @@ func (b *Broker) assemble() (err error) {
 	}
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
-		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client,
+		Replicas: b.replicas, StoredLevel: b.level.Load, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client,
 		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})

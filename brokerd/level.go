@@ -13,10 +13,11 @@ import (
 //
 // A failure is only logged, and the next start tries again. The controller refuses to register an older build anyway.
 func (b *Broker) storeLevel(level int32) {
-	if level <= max(fsm.Level1, b.level) {
+	if level <= max(fsm.Level1, b.storedLevel) {
 		return
 	}
-	b.level = level
+	b.storedLevel = level
+	b.level.Store(max(level, b.level.Load()))
 	b.warnOnError("failed to store the feature level", b.changeIdentity(func() (err error) {
 		online := map[string]bool{}
 		for _, d := range b.replicas.Directories() {
@@ -29,6 +30,14 @@ func (b *Broker) storeLevel(level int32) {
 		}
 		return err
 	}))
+}
+
+// level returns the highest level in the meta files.
+func (ds *directories) level() (level int32) {
+	for _, d := range ds.online() {
+		level = max(level, d.meta.Level)
+	}
+	return level
 }
 
 // changeIdentity runs do while no other goroutine writes a meta file or a boot mark.

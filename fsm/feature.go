@@ -20,6 +20,9 @@ const (
 	// FeatureKafkaVersion exists only for Kafka's tools, which derive the cluster's release from it. Its level is
 	// always [KafkaVersionLevel] and is not stored.
 	FeatureKafkaVersion = "metadata.version"
+	// FeatureTransactionVersion makes clients raise the producer epoch with every transaction at level 2 (KIP-890). It
+	// follows [FeatureVersion] and is not stored.
+	FeatureTransactionVersion = "transaction.version"
 )
 
 // KafkaVersionLevel is Kafka's number for 4.1-IV1, the release whose protocol Skiff speaks.
@@ -31,6 +34,27 @@ func Supported() []Feature {
 	return []Feature{{Name: FeatureELR, Min: 0, Max: 1}, {Name: FeatureVersion, Min: Level1, Max: NewestLevel}}
 }
 
+// derivedFeature is a feature that Kafka's clients and tools read, and that no record stores (ADR 0057). Its level is
+// Max if [FeatureVersion] is at least from, and Min otherwise.
+type derivedFeature struct {
+	Feature
+	from int32
+}
+
+var derivedFeatures = []derivedFeature{
+	{Feature{Name: FeatureKafkaVersion, Min: KafkaVersionLevel, Max: KafkaVersionLevel}, Level1},
+	{Feature{Name: FeatureTransactionVersion, Min: 0, Max: 2}, Level3},
+}
+
+// Derived returns the features that are not stored, because their levels follow from [FeatureVersion].
+func Derived() []Feature {
+	features := make([]Feature, len(derivedFeatures))
+	for i, f := range derivedFeatures {
+		features[i] = f.Feature
+	}
+	return features
+}
+
 // maxFeatureLevels bounds the features that have a level (I20).
 const maxFeatureLevels = 256
 
@@ -40,13 +64,19 @@ func (img *Image) FeatureLevel(name string) int32 {
 	return level
 }
 
-// FinalizedLevel is like FeatureLevel, but includes implicit levels.
+// FinalizedLevel is like FeatureLevel, but includes implicit and derived levels.
 func (img *Image) FinalizedLevel(name string) int32 {
-	switch name {
-	case FeatureKafkaVersion:
-		return KafkaVersionLevel
-	case FeatureVersion:
-		return max(1, img.FeatureLevel(name))
+	if name == FeatureVersion {
+		return max(Level1, img.FeatureLevel(name))
+	}
+	for _, f := range derivedFeatures {
+		switch {
+		case f.Name != name:
+		case img.Level() >= f.from:
+			return f.Max
+		default:
+			return f.Min
+		}
 	}
 	return img.FeatureLevel(name)
 }

@@ -14,7 +14,7 @@ const (
 	Level1 int32 = 1
 	// Level2 adds changes of the quorum's voters, and logins with delegation tokens.
 	Level2 int32 = 2
-	// Level3 adds denied certificates, and the epoch of a partition's latest unclean election.
+	// Level3 adds denied certificates, the epoch of a partition's latest unclean election, and transactions.
 	Level3 int32 = 3
 	// NewestLevel is the highest level that this build supports.
 	NewestLevel = Level3

@@ -30,17 +30,28 @@ func featuresOf(t *testing.T, ts *testServer, version int16) string {
 // 0.
 func TestFeaturesOfTheCluster(t *testing.T) {
 	ts := newTestServer(t, nil)
-	const elr = "supported eligible.leader.replicas.version 0 to 1\n"
-	const others = "supported skiff.version 1 to 3\nsupported metadata.version 27 to 27\nfinalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\n"
-	for version, want := range map[int16]string{2: "epoch -1", 3: fmt.Sprint(others, "epoch ", ts.image().AppliedOffset()), 4: fmt.Sprint(elr, others, "epoch ", ts.image().AppliedOffset())} {
+	const (
+		elr       = "supported eligible.leader.replicas.version 0 to 1\n"
+		always    = "supported skiff.version 1 to 3\nsupported metadata.version 27 to 27\n"
+		derived   = "supported transaction.version 0 to 2\n"
+		finalized = "finalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\n"
+	)
+	epoch := fmt.Sprint("epoch ", ts.image().AppliedOffset())
+	for version, want := range map[int16]string{2: "epoch -1", 3: always + finalized + epoch, 4: elr + always + derived + finalized + epoch} {
 		if got := featuresOf(t, ts, version); got != want {
 			t.Errorf("version %d:\n%s\nwant\n%s", version, got, want)
 		}
 	}
-	ts.setImage(fold(t, ts.image(), []*metadatav1.Record{{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureELR, Level: 1}}}}))
-	want := fmt.Sprint(elr, "supported skiff.version 1 to 3\nsupported metadata.version 27 to 27\n",
-		"finalized eligible.leader.replicas.version 1 to 1\nfinalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\nepoch ", ts.image().AppliedOffset())
+	ts.setImage(withLevel(t, withLevel(t, ts.image(), fsm.FeatureELR, 1), fsm.FeatureVersion, fsm.Level3))
+	want := fmt.Sprint(elr, always, derived, "finalized eligible.leader.replicas.version 1 to 1\nfinalized skiff.version 3 to 3\n",
+		"finalized metadata.version 27 to 27\nfinalized transaction.version 2 to 2\nepoch ", ts.image().AppliedOffset())
 	if got := featuresOf(t, ts, 4); got != want {
 		t.Errorf("after an upgrade:\n%s\nwant\n%s", got, want)
 	}
+}
+
+// withLevel sets the level of a feature.
+func withLevel(tb testing.TB, img *fsm.Image, name string, level int32) *fsm.Image {
+	tb.Helper()
+	return fold(tb, img, []*metadatav1.Record{{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: name, Level: level}}}})
 }

@@ -386,6 +386,7 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 		NodeID:      1,
 		BrokerEpoch: func() int64 { return 1 },
 		Image:       ts.image,
+		StoredLevel: func() int32 { return 0 },
 		Await:       ts.await,
 		Replicas:    ts.replicas,
 		Groups: group.New(group.Config{

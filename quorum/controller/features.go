@@ -68,8 +68,12 @@ func updateReason(req *controllerv1.UpdateFeaturesRequest) *metadatav1.Reason {
 func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate, without []int32) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION
 	name, level := update.GetName(), update.GetLevel()
-	if name == fsm.FeatureKafkaVersion {
-		return itemError(invalid, "%s is fixed at level %d and cannot be updated", name, fsm.KafkaVersionLevel)
+	now := img.FinalizedLevel(name)
+	if slices.ContainsFunc(fsm.Derived(), func(f fsm.Feature) bool { return f.Name == name }) {
+		if level == now {
+			return nil
+		}
+		return itemError(invalid, "%s is at level %d and cannot be set to %d, because its level follows from %s", name, now, level, FeatureName)
 	}
 	if why := unsupportedByBuild(name, level); why != "" {
 		return itemError(invalid, "%s", why)
@@ -77,7 +81,6 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate, wi
 	if why := e.obstacles(img, name, level, without); why != "" {
 		return itemError(invalid, "%s", why)
 	}
-	now := img.FinalizedLevel(name)
 	switch update.GetType() {
 	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE:
 		if level < now {

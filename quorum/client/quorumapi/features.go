@@ -12,11 +12,11 @@ const zeroLevelFeaturesVersion = 4
 
 // AddFeatures adds the supported and the finalized feature levels to the response (KIP-584).
 //
-// Features such as transaction.version and group.version are omitted, because clients would switch to protocols that
+// Features such as share.version and streams.version are omitted, because clients would switch to protocols that
 // Skiff lacks. The features epoch is the metadata offset; it must never decrease, because Java clients keep the levels
 // with the highest epoch. It stays -1 (unknown) if img is nil.
 func AddFeatures(resp *kmsg.ApiVersionsResponse, img *fsm.Image) {
-	supported := append(fsm.Supported(), fsm.Feature{Name: fsm.FeatureKafkaVersion, Min: fsm.KafkaVersionLevel, Max: fsm.KafkaVersionLevel})
+	supported := append(fsm.Supported(), fsm.Derived()...)
 	for _, f := range supported {
 		if f.Min == 0 && resp.Version < zeroLevelFeaturesVersion {
 			continue
