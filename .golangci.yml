@@ -63,7 +63,7 @@ linters:
             - github.com/skiffmq/skiff/internal/invariants
         groups:
           list-mode: strict
-          files: ["**/brokerd/group/state/**", "**/brokerd/shard/machine/**", "!$test"]
+          files: ["**/brokerd/group/state/**", "**/brokerd/txn/state/**", "**/brokerd/shard/machine/**", "!$test"]
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/shard/machine
@@ -132,7 +132,7 @@ linters:
     rules:
       # The clock, randomness and I/O are forbidden only in the pure packages, and only outside their tests.
       - linters: [forbidigo]
-        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|recovery)/[^/]+|brokerd/(group/state|shard/machine)/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
+        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|recovery)/[^/]+|brokerd/(group/state|txn/state|shard/machine)/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
         text: pure package
       - linters: [forbidigo]
         path: _test\.go$

@@ -74,6 +74,8 @@ var layers = []string{
 	"brokerd/shard",
 	"brokerd/group/state",
 	"brokerd/group",
+	"brokerd/txn/state",
+	"brokerd/txn",
 	"brokerd/kafka",
 	"brokerd",
 	"brokerd/brokerdtest",

@@ -1,0 +1,216 @@
+package txn
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/brokerd/shard"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
+	"github.com/skiffmq/skiff/brokerd/txn/state"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/loglimit"
+)
+
+// StateTopic is the internal topic that stores the transactional ids. [group.PartitionOf] returns the partition of one.
+const StateTopic = "__transaction_state"
+
+const (
+	// callTimeout bounds a call, including its write. The client then retries.
+	callTimeout = 5 * time.Second
+	// producerIDTimeout bounds the wait for a block of producer ids.
+	producerIDTimeout = 10 * time.Second
+	// patternLengthMax bounds the pattern of ListTransactions, because compiling expands repetitions such as x{1000}.
+	patternLengthMax = 1 << 10
+)
+
+// Config configures a Coordinator. Limits and BytesMax are optional.
+type Config struct {
+	// NodeID is this broker's id.
+	NodeID int32
+	// Replicas are the partitions that this broker holds.
+	Replicas shard.Replicas
+	Limits   state.Limits
+	// BytesMax bounds the memory of all ids, open transactions and waiting calls. Default 256 MiB.
+	BytesMax int64
+	// NextProducerID returns an unused producer id.
+	NextProducerID func(context.Context) (int64, error)
+	// SendMarkers returns when each partition has a replicated marker or needs none, or when the context is done. Its
+	// metadata must be at least as new as the last image of [Coordinator.Apply], or a new topic would seem deleted.
+	SendMarkers func(context.Context, state.Decision) error
+	// NextConnection returns the number of the next connection that the broker accepts.
+	NextConnection func() uint64
+	Logger         hclog.Logger
+}
+
+// Coordinator coordinates the transactional ids whose partitions this broker leads.
+type Coordinator struct {
+	cfg    Config
+	shards *shard.Set
+	budget *budget
+	log    loglimit.Logger
+	// commits and aborts are read by Stats.
+	commits, aborts atomic.Int64
+}
+
+// New returns a Coordinator. It serves no ids until Apply is called.
+func New(cfg Config) *Coordinator {
+	c := &Coordinator{cfg: cfg, log: loglimit.New(cfg.Logger, loglimit.DefaultInterval)}
+	c.budget = newBudget(cmp.Or(cfg.BytesMax, defaultBytes), c.log)
+	c.shards = shard.NewSet(shard.Config{
+		Topic: StateTopic, PartitionOf: group.PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
+		NewMachine: c.newMachine, RunJob: c.runJob, Refuse: state.Refuse,
+		WhileLoading: func(req kmsg.Request) kmsg.Response { return state.Refuse(req, kerr.CoordinatorLoadInProgress) },
+	})
+	return c
+}
+
+func (c *Coordinator) newMachine(_ fsm.PartitionID, leaderEpoch int32) machine.Machine {
+	return state.New(state.Config{
+		Limits: c.cfg.Limits, Budget: c.budget, CoordinatorEpoch: leaderEpoch, FirstConnection: c.cfg.NextConnection(),
+		OffsetsTopic: group.OffsetsTopic, GroupPartition: group.PartitionOf,
+	})
+}
+
+func (c *Coordinator) runJob(ctx context.Context, j machine.Job) {
+	switch job := j.(type) {
+	case *state.ProducerIDJob:
+		limited, cancel := context.WithTimeout(ctx, producerIDTimeout)
+		defer cancel()
+		if job.ID, job.Err = c.cfg.NextProducerID(limited); job.Err != nil && ctx.Err() == nil {
+			c.log.Warn("cannot allocate a producer id", "transactional_id", job.TransactionalID, "error", job.Err)
+		}
+	case *state.MarkersJob:
+		if job.TimedOut {
+			c.log.Warn("aborting a transaction after its timeout", "transactional_id", job.TransactionalID, "producer_id", job.ProducerID)
+		}
+		switch job.Err = c.cfg.SendMarkers(ctx, job.Decision); {
+		case job.Err == nil && job.Commit:
+			c.commits.Add(1)
+		case job.Err == nil:
+			c.aborts.Add(1)
+		case ctx.Err() == nil:
+			c.log.Warn("cannot write transaction markers", "transactional_id", job.TransactionalID, "error", job.Err)
+		}
+	}
+}
+
+// Apply makes this broker coordinate the partitions that it leads in img. See [shard.Set.Apply].
+func (c *Coordinator) Apply(img *fsm.Image) { c.shards.Apply(img) }
+
+// Close stops the coordinator. Waiting requests get NOT_COORDINATOR.
+func (c *Coordinator) Close() { c.shards.Close() }
+
+// Handle serves a request for one id: InitProducerId, AddPartitionsToTxn up to version 3, AddOffsetsToTxn, EndTxn or
+// DescribeTransactions. It blocks until the response is ready or ctx is done. If this broker does not coordinate the id
+// or may have been replaced, the response is NOT_COORDINATOR.
+//
+// It returns nil for a late request, which it has not executed (I28). The caller must then close the connection.
+func (c *Coordinator) Handle(ctx context.Context, id string, call machine.Call) kmsg.Response {
+	if id == "" {
+		return state.Refuse(call.Request, kerr.InvalidRequest)
+	}
+	s := c.shards.Find(id)
+	if s == nil || s.Isolated() {
+		return state.Refuse(call.Request, kerr.NotCoordinator)
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return s.Submit(ctx, call)
+}
+
+// Verify answers a partition leader. It blocks like Handle.
+func (c *Coordinator) Verify(ctx context.Context, v state.Verification) state.Verdict {
+	return c.Handle(ctx, v.TransactionalID, machine.Call{Request: &state.VerifyRequest{Verification: v}}).(*state.VerifyResponse).Verdict
+}
+
+// List lists the ids that this broker coordinates.
+func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsRequest) *kmsg.ListTransactionsResponse {
+	all := req.ResponseKind().(*kmsg.ListTransactionsResponse)
+	pattern, ok := compilePattern(req.TransactionalIDPattern)
+	if !ok {
+		all.ErrorCode = kerr.InvalidRegularExpression.Code
+		return all
+	}
+	all.UnknownStateFilters = slices.DeleteFunc(slices.Clone(req.StateFilters), state.KnownState)
+	for _, s := range c.shards.All() {
+		if s.Isolated() {
+			all.ErrorCode = kerr.CoordinatorNotAvailable.Code
+			continue
+		}
+		// A partition that has just moved must not look empty: `skiff txn hanging` would take its transactions for lost.
+		some := s.Submit(ctx, machine.Call{Request: req}).(*kmsg.ListTransactionsResponse)
+		if some.ErrorCode == kerr.NotCoordinator.Code {
+			some.ErrorCode = kerr.CoordinatorLoadInProgress.Code
+		}
+		all.ErrorCode = cmp.Or(all.ErrorCode, some.ErrorCode)
+		for _, t := range some.TransactionStates {
+			if ctx.Err() != nil {
+				return state.Refuse(req, kerr.CoordinatorNotAvailable).(*kmsg.ListTransactionsResponse)
+			}
+			if pattern == nil || matchesAll(pattern, t.TransactionalID) {
+				all.TransactionStates = append(all.TransactionStates, t)
+			}
+		}
+	}
+	return all
+}
+
+// compilePattern returns nil for a missing or empty pattern, which matches every id.
+func compilePattern(text *string) (*regexp.Regexp, bool) {
+	if text == nil || *text == "" {
+		return nil, true
+	}
+	if len(*text) > patternLengthMax {
+		return nil, false
+	}
+	pattern, err := regexp.Compile(*text)
+	if err != nil {
+		return nil, false
+	}
+	pattern.Longest()
+	return pattern, true
+}
+
+func matchesAll(pattern *regexp.Regexp, id string) bool {
+	match := pattern.FindStringIndex(id)
+	return match != nil && match[1]-match[0] == len(id)
+}
+
+// Stats describes the ids that this broker coordinates.
+type Stats struct {
+	// IDs counts the transactional ids, and Open their transactions that are not complete.
+	IDs, Open int64
+	// Commits and Aborts count the transactions that got their markers from this process.
+	Commits, Aborts int64
+	// Loading is the number of partitions that are still being loaded.
+	Loading int
+	// IDBytes is the memory that ids use, and IDBytesMax its limit. Full is set if new ids are rejected.
+	IDBytes, IDBytesMax int64
+	Full                bool
+}
+
+// Stats returns the current counts. It is safe for concurrent use.
+func (c *Coordinator) Stats() Stats {
+	all := Stats{
+		Commits: c.commits.Load(), Aborts: c.aborts.Load(),
+		IDBytes: c.budget.used[state.IDs].Load(), IDBytesMax: c.budget.limits[state.IDs], Full: c.budget.full(),
+	}
+	for _, s := range c.shards.All() {
+		ids, open := s.Size()
+		all.IDs += ids
+		all.Open += open
+		if s.Loading() {
+			all.Loading++
+		}
+	}
+	return all
+}
