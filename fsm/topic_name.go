@@ -8,6 +8,15 @@ import (
 // maxTopicNameBytes is Kafka's limit, which leaves space for a partition number in a 255-byte file name.
 const maxTopicNameBytes = 249
 
+// The internal topics store the state of the coordinators. A key's partition is its hash modulo the partition count, so
+// that count must never change.
+const (
+	// OffsetsTopic stores consumer groups and their committed offsets.
+	OffsetsTopic = "__consumer_offsets"
+	// TransactionsTopic stores transactional ids and their transactions.
+	TransactionsTopic = "__transaction_state"
+)
+
 // CheckTopicName validates a topic name by Kafka's rules.
 func CheckTopicName(name string) error {
 	if name == "" || name == "." || name == ".." {

@@ -48,10 +48,6 @@ func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitio
 	return Decision[*controllerv1.CreatePartitionsResponse]{Batches: batches, Reply: reply, Update: g.quota.commit}
 }
 
-// consumerOffsetsTopic stores committed offsets. A group's partition is the hash of its name modulo the partition
-// count, so adding partitions would hide the existing offsets.
-const consumerOffsetsTopic = "__consumer_offsets"
-
 // growth holds the state of one CreatePartitions request.
 type growth struct {
 	creation
@@ -84,8 +80,10 @@ func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *
 	}
 	has, wants := topic.NumPartitions(), t.GetCount()
 	switch {
-	case topic.Name() == consumerOffsetsTopic:
+	case topic.Name() == fsm.OffsetsTopic:
 		return nil, itemError(invalid, "cannot add partitions to %s: consumer groups would no longer find their committed offsets", topic.Name())
+	case topic.Name() == fsm.TransactionsTopic:
+		return nil, itemError(invalid, "cannot add partitions to %s: producers would no longer find their open transactions", topic.Name())
 	case wants == has:
 		return nil, itemError(invalid, "topic %s already has %d partitions", topic.Name(), has)
 	case wants < has:

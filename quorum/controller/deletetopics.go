@@ -104,6 +104,9 @@ func (d *deletion) delete(t *controllerv1.DeletableTopic) *controllerv1.DeleteTo
 		err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is in the request %d times", t.GetName(), d.names[t.GetName()])
 	case err == nil && !d.env.Defaults.TopicDeletion:
 		err = itemError(controllerv1.ErrorCode_ERROR_CODE_TOPIC_DELETION_DISABLED, "delete.topic.enable is false on the controller")
+	case err == nil && topic.Name() == fsm.TransactionsTopic:
+		err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			"cannot delete %s: open transactions would never end, and would block read_committed consumers; its records expire after transactional.id.expiration.ms", topic.Name())
 	case err == nil:
 		err = d.quota.charge(int(topic.NumPartitions()))
 	}

@@ -209,7 +209,7 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 		case t.New == nil:
 			lines = append(lines, fmt.Sprintf("topic %s and its %d partitions are deleted; `skiff topic undelete` can recover them for 24 hours, or less if a broker runs low on disk space",
 				t.Name, t.Old.NumPartitions()))
-			if t.Name == consumerOffsetsTopic {
+			if t.Name == fsm.OffsetsTopic {
 				lines = append(lines, "every consumer group loses its committed offsets and restarts according to auto.offset.reset")
 			}
 			continue

@@ -20,7 +20,7 @@ func refuseUnconfirmed(img *fsm.Image) *Refusal {
 // ConfirmLineage confirms a restore, so that users' changes are accepted again. Repeating it changes nothing.
 //
 // The request names the lineage that the operator has checked, so it cannot confirm a later restore by accident. If the
-// snapshot is older than __consumer_offsets, the same batch recovers that topic.
+// snapshot is older than __consumer_offsets or __transaction_state, the same batch recovers that topic.
 func ConfirmLineage(img *fsm.Image, env *Env, req *controllerv1.ConfirmLineageRequest) Decision[*controllerv1.ConfirmLineageResponse] {
 	is := img.Lineage().ID
 	named, err := fsm.LineageIDFromProto(req.GetLineage())
@@ -37,11 +37,19 @@ func ConfirmLineage(img *fsm.Image, env *Env, req *controllerv1.ConfirmLineageRe
 	}
 	records := []*metadatav1.Record{{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}}}
 	why := reason("lineage_confirmed", "the restore with lineage %s was confirmed", is)
-	if back, refused := env.lostOffsets(img); refused != nil {
-		why.Text += ", and " + consumerOffsetsTopic + " could not be recovered: " + refused.Message
-	} else if back != nil {
-		records, reply.Undeleted = append(records, back.records...), back.reply
+	undelete := func(name string) *controllerv1.UndeleteTopicResponse {
+		back, refused := env.lostInternalTopic(img, name)
+		if refused != nil {
+			why.Text += ", and " + name + " could not be recovered: " + refused.Message
+		}
+		if refused != nil || back == nil {
+			return nil
+		}
+		records = append(records, back.records...)
+		return back.reply
 	}
+	reply.Undeleted = undelete(fsm.OffsetsTopic)
+	reply.UndeletedTransactions = undelete(fsm.TransactionsTopic)
 	batches, refused := env.oneBatch(img, why, records)
 	if refused != nil {
 		return Decision[*controllerv1.ConfirmLineageResponse]{Refused: refused}
@@ -52,16 +60,16 @@ func ConfirmLineage(img *fsm.Image, env *Env, req *controllerv1.ConfirmLineageRe
 	return Decision[*controllerv1.ConfirmLineageResponse]{Batches: batches, Reply: reply}
 }
 
-// lostOffsets undeletes __consumer_offsets from the brokers' strays. It returns nil if the topic exists or has no
-// strays. This cannot wait until after the confirmation, because the first consumer would then create an empty topic
-// with that name.
-func (e *Env) lostOffsets(img *fsm.Image) (*undeletion, *Refusal) {
-	if _, alive := img.TopicByName(consumerOffsetsTopic); alive {
+// lostInternalTopic undeletes an internal topic from the brokers' strays. It returns nil if the topic exists or has no
+// strays. This cannot wait until after the confirmation, because the first client would then create an empty topic with
+// that name.
+func (e *Env) lostInternalTopic(img *fsm.Image, name string) (*undeletion, *Refusal) {
+	if _, alive := img.TopicByName(name); alive {
 		return nil, nil
 	}
 	var last *strayTopic // if several topics had the name, use the most recent
 	for _, t := range e.strays(img, nil) {
-		if t.name == consumerOffsetsTopic && t.known == 0 && (last == nil || t.namedSince > last.namedSince) {
+		if t.name == name && t.known == 0 && (last == nil || t.namedSince > last.namedSince) {
 			last = t
 		}
 	}

@@ -184,8 +184,11 @@ func (w *world) cmdConfirm(d *datadriven.TestData) string {
 	lineage.Number = uint64(o.number("lineage", int(lineage.Number)))
 	req := &controllerv1.ConfirmLineageRequest{Lineage: lineage.Proto(), ValidateOnly: o.has("dry-run")}
 	return commit(w, ConfirmLineage(w.img, w.env, req), func(r *controllerv1.ConfirmLineageResponse) string {
-		return fmt.Sprintf("%sawaiting %d%s\n", when(r.GetAlready(), "already confirmed, "), r.GetAwaiting(),
-			when(r.GetUndeleted() != nil, fmt.Sprintf(", %s comes back, empty %v", r.GetUndeleted().GetName(), r.GetUndeleted().GetEmptyPartitions())))
+		back := func(u *controllerv1.UndeleteTopicResponse) string {
+			return when(u != nil, fmt.Sprintf(", %s comes back, empty %v", u.GetName(), u.GetEmptyPartitions()))
+		}
+		return fmt.Sprintf("%sawaiting %d%s%s\n", when(r.GetAlready(), "already confirmed, "), r.GetAwaiting(),
+			back(r.GetUndeleted()), back(r.GetUndeletedTransactions()))
 	})
 }
 

@@ -26,7 +26,7 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 	if leader, ok := f.Image.Broker(p.Leader); ok {
 		e.sharedAddress(f, leader)
 	}
-	e.fewOffsetsReplicas(f, topic.Name(), p)
+	e.fewInternalReplicas(f, topic.Name(), p)
 	e.underMinISR(f, topic.Name(), p)
 	e.reassigned(f, p)
 	if p.Leader != noLeader {
@@ -66,10 +66,11 @@ func (e *Explanation) awaiting(f Facts, p fsm.Partition) {
 	e.needs("or elect a leader without the missing brokers: check skiff quorum awaiting, then run skiff elect --awaiting %s", e.Subject)
 }
 
-// fewOffsetsReplicas reports a __consumer_offsets that was created before the other brokers had joined.
-func (e *Explanation) fewOffsetsReplicas(f Facts, topic string, p fsm.Partition) {
-	const offsetsTopic, recommended = "__consumer_offsets", 3
-	if topic != offsetsTopic {
+// fewInternalReplicas reports an internal topic that was created before the other brokers had joined.
+func (e *Explanation) fewInternalReplicas(f Facts, topic string, p fsm.Partition) {
+	const recommended = 3
+	content := map[string]string{fsm.OffsetsTopic: "committed offsets", fsm.TransactionsTopic: "transactions"}[topic]
+	if content == "" {
 		return
 	}
 	wanted := 0
@@ -77,8 +78,8 @@ func (e *Explanation) fewOffsetsReplicas(f Facts, topic string, p fsm.Partition)
 		wanted = min(wanted+1, recommended)
 	}
 	if len(p.Replicas) < wanted {
-		e.because("committed offsets have replication factor %d, although the cluster has brokers for %d", len(p.Replicas), wanted)
-		e.needs("add replicas: skiff reassign plan --replication-factor %d --topic %s, then skiff reassign apply", wanted, offsetsTopic)
+		e.because("%s have replication factor %d, although the cluster has brokers for %d", content, len(p.Replicas), wanted)
+		e.needs("add replicas: skiff reassign plan --replication-factor %d --topic %s, then skiff reassign apply", wanted, topic)
 	}
 }
 

@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -51,10 +52,8 @@ Partitions that are waiting for brokers continue to wait.`,
 			value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !resp.GetAlready(), DryRun: dryRun, Awaiting: resp.GetAwaiting(), Elected: status.Elected}
 			table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}
 			table.Add(value.Lineage, value.Changed, value.Awaiting, value.Elected)
-			if back := resp.GetUndeleted(); back != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "%s is not in the snapshot, and confirming recovers it from the brokers; of its %d partitions, %d start empty and lose their committed offsets\n",
-					back.GetName(), back.GetNumPartitions(), len(back.GetEmptyPartitions()))
-			}
+			reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeleted(), "committed offsets")
+			reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeletedTransactions(), "transactions; check `skiff txn hanging` afterwards")
 			if !resp.GetAlready() {
 				fmt.Fprintln(cmd.ErrOrStderr(), "users, ACLs and tokens are those of the snapshot: later removals and deny ACLs are lost; check them with `skiff security review`")
 			}
@@ -69,4 +68,13 @@ Partitions that are waiting for brokers continue to wait.`,
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the effect without confirming")
 	return cmd
+}
+
+// reportInternalTopic prints that the confirmation undeletes an internal topic, unless back is nil. lost says what an
+// empty partition loses.
+func reportInternalTopic(w io.Writer, back *controllerv1.UndeleteTopicResponse, lost string) {
+	if back != nil {
+		fmt.Fprintf(w, "%s is not in the snapshot, and confirming recovers it from the brokers; of its %d partitions, %d start empty and lose their %s\n",
+			back.GetName(), back.GetNumPartitions(), len(back.GetEmptyPartitions()), lost)
+	}
 }

@@ -1723,6 +1723,8 @@ type ConfirmLineageResponse struct {
 	Awaiting int32 `protobuf:"varint,4,opt,name=awaiting,proto3" json:"awaiting,omitempty"`
 	// undeleted is set if __consumer_offsets was missing from the snapshot and has now been recovered from strays.
 	Undeleted *UndeleteTopicResponse `protobuf:"bytes,5,opt,name=undeleted,proto3" json:"undeleted,omitempty"`
+	// undeleted_transactions is the same for __transaction_state.
+	UndeletedTransactions *UndeleteTopicResponse `protobuf:"bytes,6,opt,name=undeleted_transactions,json=undeletedTransactions,proto3" json:"undeleted_transactions,omitempty"`
 	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1790,6 +1792,13 @@ func (x *ConfirmLineageResponse) GetAwaiting() int32 {
 func (x *ConfirmLineageResponse) GetUndeleted() *UndeleteTopicResponse {
 	if x != nil {
 		return x.Undeleted
+	}
+	return nil
+}
+
+func (x *ConfirmLineageResponse) GetUndeletedTransactions() *UndeleteTopicResponse {
+	if x != nil {
+		return x.UndeletedTransactions
 	}
 	return nil
 }
@@ -5243,13 +5252,14 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x15ConfirmLineageRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x120\n" +
 	"\alineage\x18\x02 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x9f\x02\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xfc\x02\n" +
 	"\x16ConfirmLineageResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12'\n" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x18\n" +
 	"\aalready\x18\x03 \x01(\bR\aalready\x12\x1a\n" +
 	"\bawaiting\x18\x04 \x01(\x05R\bawaiting\x12B\n" +
-	"\tundeleted\x18\x05 \x01(\v2$.controller.v1.UndeleteTopicResponseR\tundeleted\x126\n" +
+	"\tundeleted\x18\x05 \x01(\v2$.controller.v1.UndeleteTopicResponseR\tundeleted\x12[\n" +
+	"\x16undeleted_transactions\x18\x06 \x01(\v2$.controller.v1.UndeleteTopicResponseR\x15undeletedTransactions\x126\n" +
 	"\trehearsal\x18\x0f \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"N\n" +
 	"\x13ListAwaitingRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\"\xbb\x03\n" +
@@ -5673,108 +5683,109 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	74,  // 30: controller.v1.ConfirmLineageRequest.lineage:type_name -> metadata.v1.LineageID
 	72,  // 31: controller.v1.ConfirmLineageResponse.error:type_name -> controller.v1.Error
 	39,  // 32: controller.v1.ConfirmLineageResponse.undeleted:type_name -> controller.v1.UndeleteTopicResponse
-	62,  // 33: controller.v1.ConfirmLineageResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	3,   // 34: controller.v1.ListAwaitingRequest.context:type_name -> controller.v1.RequestContext
-	74,  // 35: controller.v1.ListAwaitingResponse.lineage:type_name -> metadata.v1.LineageID
-	30,  // 36: controller.v1.ListAwaitingResponse.partitions:type_name -> controller.v1.AwaitingPartition
-	31,  // 37: controller.v1.ListAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
-	28,  // 38: controller.v1.ListAwaitingResponse.missing_brokers:type_name -> controller.v1.MissingBroker
-	29,  // 39: controller.v1.AwaitingPartition.reports:type_name -> controller.v1.ReplicaReport
-	29,  // 40: controller.v1.RecoveryElection.late:type_name -> controller.v1.ReplicaReport
-	3,   // 41: controller.v1.ElectAwaitingRequest.context:type_name -> controller.v1.RequestContext
-	17,  // 42: controller.v1.ElectAwaitingRequest.partitions:type_name -> controller.v1.TopicPartition
-	72,  // 43: controller.v1.ElectAwaitingResponse.error:type_name -> controller.v1.Error
-	31,  // 44: controller.v1.ElectAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
-	19,  // 45: controller.v1.ElectAwaitingResponse.refused:type_name -> controller.v1.ElectLeaderResult
-	62,  // 46: controller.v1.ElectAwaitingResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	3,   // 47: controller.v1.ListStraysRequest.context:type_name -> controller.v1.RequestContext
-	36,  // 48: controller.v1.ListStraysResponse.topics:type_name -> controller.v1.StrayTopic
-	37,  // 49: controller.v1.StrayTopic.replicas:type_name -> controller.v1.StrayTopicReplica
-	29,  // 50: controller.v1.StrayTopicReplica.report:type_name -> controller.v1.ReplicaReport
-	3,   // 51: controller.v1.UndeleteTopicRequest.context:type_name -> controller.v1.RequestContext
-	72,  // 52: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
-	62,  // 53: controller.v1.UndeleteTopicResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	3,   // 54: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
-	41,  // 55: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
-	42,  // 56: controller.v1.AlterConfigsResource.changes:type_name -> controller.v1.ConfigChange
-	1,   // 57: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
-	44,  // 58: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
-	62,  // 59: controller.v1.AlterConfigsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 60: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
-	3,   // 61: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
-	46,  // 62: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
-	75,  // 63: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
-	48,  // 64: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
-	62,  // 65: controller.v1.CreatePartitionsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 66: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
-	3,   // 67: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
-	50,  // 68: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
-	75,  // 69: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
-	52,  // 70: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
-	62,  // 71: controller.v1.AlterReassignmentsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 72: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
-	3,   // 73: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
-	54,  // 74: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
-	76,  // 75: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
-	55,  // 76: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
-	57,  // 77: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
-	62,  // 78: controller.v1.AlterClientQuotasResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	76,  // 79: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
-	72,  // 80: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
-	3,   // 81: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
-	59,  // 82: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
-	2,   // 83: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
-	61,  // 84: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
-	62,  // 85: controller.v1.UpdateFeaturesResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 86: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
-	77,  // 87: controller.v1.Rehearsal.records:type_name -> metadata.v1.Record
-	64,  // 88: controller.v1.Rehearsal.partitions:type_name -> controller.v1.RehearsedPartition
-	66,  // 89: controller.v1.Rehearsal.brokers:type_name -> controller.v1.RehearsedBroker
-	67,  // 90: controller.v1.Rehearsal.before:type_name -> controller.v1.RehearsedCluster
-	67,  // 91: controller.v1.Rehearsal.after:type_name -> controller.v1.RehearsedCluster
-	63,  // 92: controller.v1.Rehearsal.values:type_name -> controller.v1.RehearsedValue
-	65,  // 93: controller.v1.RehearsedPartition.before:type_name -> controller.v1.RehearsedState
-	65,  // 94: controller.v1.RehearsedPartition.after:type_name -> controller.v1.RehearsedState
-	3,   // 95: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
-	70,  // 96: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
-	29,  // 97: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport
-	6,   // 98: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
-	12,  // 99: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
-	16,  // 100: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
-	20,  // 101: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
-	40,  // 102: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
-	45,  // 103: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
-	49,  // 104: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
-	53,  // 105: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
-	58,  // 106: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
-	22,  // 107: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
-	24,  // 108: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
-	26,  // 109: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
-	32,  // 110: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
-	34,  // 111: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
-	68,  // 112: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
-	38,  // 113: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
-	10,  // 114: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
-	14,  // 115: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
-	18,  // 116: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
-	21,  // 117: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
-	43,  // 118: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
-	47,  // 119: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
-	51,  // 120: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
-	56,  // 121: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
-	60,  // 122: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
-	23,  // 123: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
-	25,  // 124: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
-	27,  // 125: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
-	33,  // 126: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
-	35,  // 127: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
-	69,  // 128: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
-	39,  // 129: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
-	114, // [114:130] is the sub-list for method output_type
-	98,  // [98:114] is the sub-list for method input_type
-	98,  // [98:98] is the sub-list for extension type_name
-	98,  // [98:98] is the sub-list for extension extendee
-	0,   // [0:98] is the sub-list for field type_name
+	39,  // 33: controller.v1.ConfirmLineageResponse.undeleted_transactions:type_name -> controller.v1.UndeleteTopicResponse
+	62,  // 34: controller.v1.ConfirmLineageResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 35: controller.v1.ListAwaitingRequest.context:type_name -> controller.v1.RequestContext
+	74,  // 36: controller.v1.ListAwaitingResponse.lineage:type_name -> metadata.v1.LineageID
+	30,  // 37: controller.v1.ListAwaitingResponse.partitions:type_name -> controller.v1.AwaitingPartition
+	31,  // 38: controller.v1.ListAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
+	28,  // 39: controller.v1.ListAwaitingResponse.missing_brokers:type_name -> controller.v1.MissingBroker
+	29,  // 40: controller.v1.AwaitingPartition.reports:type_name -> controller.v1.ReplicaReport
+	29,  // 41: controller.v1.RecoveryElection.late:type_name -> controller.v1.ReplicaReport
+	3,   // 42: controller.v1.ElectAwaitingRequest.context:type_name -> controller.v1.RequestContext
+	17,  // 43: controller.v1.ElectAwaitingRequest.partitions:type_name -> controller.v1.TopicPartition
+	72,  // 44: controller.v1.ElectAwaitingResponse.error:type_name -> controller.v1.Error
+	31,  // 45: controller.v1.ElectAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
+	19,  // 46: controller.v1.ElectAwaitingResponse.refused:type_name -> controller.v1.ElectLeaderResult
+	62,  // 47: controller.v1.ElectAwaitingResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 48: controller.v1.ListStraysRequest.context:type_name -> controller.v1.RequestContext
+	36,  // 49: controller.v1.ListStraysResponse.topics:type_name -> controller.v1.StrayTopic
+	37,  // 50: controller.v1.StrayTopic.replicas:type_name -> controller.v1.StrayTopicReplica
+	29,  // 51: controller.v1.StrayTopicReplica.report:type_name -> controller.v1.ReplicaReport
+	3,   // 52: controller.v1.UndeleteTopicRequest.context:type_name -> controller.v1.RequestContext
+	72,  // 53: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
+	62,  // 54: controller.v1.UndeleteTopicResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 55: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
+	41,  // 56: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
+	42,  // 57: controller.v1.AlterConfigsResource.changes:type_name -> controller.v1.ConfigChange
+	1,   // 58: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
+	44,  // 59: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
+	62,  // 60: controller.v1.AlterConfigsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	72,  // 61: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
+	3,   // 62: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
+	46,  // 63: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
+	75,  // 64: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
+	48,  // 65: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
+	62,  // 66: controller.v1.CreatePartitionsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	72,  // 67: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
+	3,   // 68: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
+	50,  // 69: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
+	75,  // 70: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
+	52,  // 71: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
+	62,  // 72: controller.v1.AlterReassignmentsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	72,  // 73: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
+	3,   // 74: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
+	54,  // 75: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
+	76,  // 76: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
+	55,  // 77: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
+	57,  // 78: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
+	62,  // 79: controller.v1.AlterClientQuotasResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	76,  // 80: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
+	72,  // 81: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
+	3,   // 82: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
+	59,  // 83: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
+	2,   // 84: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
+	61,  // 85: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
+	62,  // 86: controller.v1.UpdateFeaturesResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	72,  // 87: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
+	77,  // 88: controller.v1.Rehearsal.records:type_name -> metadata.v1.Record
+	64,  // 89: controller.v1.Rehearsal.partitions:type_name -> controller.v1.RehearsedPartition
+	66,  // 90: controller.v1.Rehearsal.brokers:type_name -> controller.v1.RehearsedBroker
+	67,  // 91: controller.v1.Rehearsal.before:type_name -> controller.v1.RehearsedCluster
+	67,  // 92: controller.v1.Rehearsal.after:type_name -> controller.v1.RehearsedCluster
+	63,  // 93: controller.v1.Rehearsal.values:type_name -> controller.v1.RehearsedValue
+	65,  // 94: controller.v1.RehearsedPartition.before:type_name -> controller.v1.RehearsedState
+	65,  // 95: controller.v1.RehearsedPartition.after:type_name -> controller.v1.RehearsedState
+	3,   // 96: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
+	70,  // 97: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
+	29,  // 98: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport
+	6,   // 99: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
+	12,  // 100: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
+	16,  // 101: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
+	20,  // 102: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
+	40,  // 103: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
+	45,  // 104: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
+	49,  // 105: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
+	53,  // 106: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
+	58,  // 107: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
+	22,  // 108: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
+	24,  // 109: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
+	26,  // 110: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
+	32,  // 111: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
+	34,  // 112: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
+	68,  // 113: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
+	38,  // 114: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
+	10,  // 115: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
+	14,  // 116: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
+	18,  // 117: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
+	21,  // 118: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
+	43,  // 119: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
+	47,  // 120: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
+	51,  // 121: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
+	56,  // 122: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
+	60,  // 123: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
+	23,  // 124: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
+	25,  // 125: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
+	27,  // 126: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
+	33,  // 127: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
+	35,  // 128: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
+	69,  // 129: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
+	39,  // 130: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
+	115, // [115:131] is the sub-list for method output_type
+	99,  // [99:115] is the sub-list for method input_type
+	99,  // [99:99] is the sub-list for extension type_name
+	99,  // [99:99] is the sub-list for extension extendee
+	0,   // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_admin_proto_init() }
