@@ -14,7 +14,7 @@ type BuildOptions struct {
 	Xerial      bool
 	BaseOffset  int64
 	LeaderEpoch int32
-	// Producer, when given, makes the batch idempotent.
+	// Producer, when given, makes the batch idempotent, unless its base sequence is NoSequence.
 	Producer *Producer
 	// Attributes holds additional attribute bits.
 	Attributes int16

@@ -27,8 +27,8 @@ func Filters(maxBytes int) func(batch []byte, horizonMs int64, keep func(offset 
 // keeps offsets, producer fields and codec, and updates the max timestamp. It returns nil if no record is left, and b
 // itself if nothing changes. It decompresses at most maxBytes.
 //
-// If a tombstone is left and the batch has no delete horizon yet, Filter sets it to horizonMs. After that time,
-// compaction may remove the tombstone (KIP-534).
+// If a tombstone or a marker is left and the batch has no delete horizon yet, Filter sets it to horizonMs. After that
+// time, compaction may remove the tombstone or the marker (KIP-534).
 func Filter(b []byte, maxBytes int, horizonMs int64, keep func(Record) bool) ([]byte, error) {
 	h, err := Parse(b)
 	if err != nil {
@@ -52,7 +52,7 @@ func Filter(b []byte, maxBytes int, horizonMs int64, keep func(Record) bool) ([]
 		}
 		return true
 	})
-	marks := tombstones && h.Attributes&AttrDeleteHorizon == 0
+	marks := (tombstones || h.IsControl()) && h.Attributes&AttrDeleteHorizon == 0
 	switch {
 	case err != nil:
 		return nil, err

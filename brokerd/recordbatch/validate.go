@@ -10,6 +10,9 @@ import (
 type Limits struct {
 	// MaxBytes bounds the batch (max.message.bytes); 0 is no limit.
 	MaxBytes int
+	// FromCoordinator allows a transactional batch with NoSequence, in which the group coordinator writes a producer's
+	// offsets.
+	FromCoordinator bool
 }
 
 // Validate checks the header and checksum of a produced batch. b must contain exactly one batch. Use CheckRecords for
@@ -28,10 +31,10 @@ func Validate(b []byte, limits Limits) (Header, error) {
 	if got := crc32.Checksum(b[ChecksumStart:], castagnoli); got != h.CRC {
 		return h, fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorrupt, got, h.CRC)
 	}
-	return h, h.checkFields()
+	return h, h.checkFields(limits.FromCoordinator && h.IsTransactional() && h.BaseSequence == NoSequence)
 }
 
-func (h Header) checkFields() error {
+func (h Header) checkFields(noSequenceAllowed bool) error {
 	switch {
 	case !h.Codec().known():
 		return fmt.Errorf("%w: %d", ErrUnsupportedCodec, h.Codec())
@@ -47,7 +50,7 @@ func (h Header) checkFields() error {
 		return fmt.Errorf("%w: base offset %d", ErrInvalidRecord, h.BaseOffset)
 	case h.IsTransactional() && h.ProducerID < 0:
 		return fmt.Errorf("%w: transactional batch has no producer id", ErrInvalidRecord)
-	case h.ProducerID >= 0 && (h.ProducerEpoch < 0 || h.BaseSequence < 0):
+	case h.ProducerID >= 0 && (h.ProducerEpoch < 0 || h.BaseSequence < 0 && !noSequenceAllowed):
 		return fmt.Errorf("%w: producer %d has a negative epoch %d or sequence %d", ErrInvalidRecord, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case h.ProducerID < -1:
 		return fmt.Errorf("%w: producer id %d", ErrInvalidRecord, h.ProducerID)
