@@ -22,6 +22,9 @@ import (
 // watermark. The request waits until MinBytes are available, MaxWaitMillis has passed, a partition fails, the client
 // disconnects or the server shuts down.
 //
+// With read_committed, consumers read up to the last stable offset. The response still has the aborted batches, and
+// lists their transactions so that the client can skip them (KIP-98).
+//
 // Only followers get fetch sessions; see fetchSession. Consumers get session id 0, which means "no session", or
 // FETCH_SESSION_ID_NOT_FOUND if they try to continue one.
 //
@@ -291,6 +294,10 @@ func (s *Server) fillFetched(out *kmsg.FetchResponseTopicPartition, r replica.Fe
 	}
 	if len(r.Records) > 0 {
 		out.RecordBatches = r.Records
+	}
+	out.AbortedTransactions = slices.Grow(out.AbortedTransactions, len(r.Aborted))
+	for _, a := range r.Aborted {
+		out.AbortedTransactions = append(out.AbortedTransactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: a.ProducerID, FirstOffset: a.FirstOffset})
 	}
 }
 

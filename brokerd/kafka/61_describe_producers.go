@@ -11,8 +11,7 @@ import (
 )
 
 // DescribeProducers, key 61, version 0: lists the idempotent producers of partitions (KIP-664). As in Kafka, any replica
-// responds, not only the leader. Skiff has no transactions, so the coordinator epoch and the transaction start offset
-// are always -1.
+// responds, not only the leader.
 var describeProducersAPI = api{
 	key:        61,
 	advertised: versions(0, 0),
@@ -54,7 +53,7 @@ func (s *Server) activeProducers(id fsm.PartitionID) kmsg.DescribeProducersRespo
 	for _, p := range producers {
 		out.ActiveProducers = append(out.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 			ProducerID: p.ID, ProducerEpoch: int32(p.Epoch), LastSequence: p.LastSequence, LastTimestamp: p.LastTimestampMs,
-			CoordinatorEpoch: -1, CurrentTxnStartOffset: -1,
+			CoordinatorEpoch: p.CoordinatorEpoch, CurrentTxnStartOffset: p.TxnFirstOffset,
 		})
 	}
 	return out

@@ -45,6 +45,11 @@ var errorCodes = []errorCode{
 	{partlog.ErrCorruptBatch, kerr.CorruptMessage},
 	{partlog.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
 	{partlog.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
+	{partlog.ErrUnverified, kerr.NotEnoughReplicas}, // clients retry it without fetching metadata
+	{partlog.ErrStaleVerification, kerr.NotEnoughReplicas},
+	{partlog.ErrInvalidTxnState, kerr.InvalidTxnState},
+	{partlog.ErrTooManyTransactions, kerr.TransactionAbortable},
+	{partlog.ErrCoordinatorFenced, kerr.TransactionCoordinatorFenced},
 	{partlog.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
 	{partlog.ErrNonContiguous, kerr.UnknownServerError}, // occurs only in follower appends
 	{partlog.ErrLeaderEpoch, kerr.NotLeaderForPartition},
@@ -102,6 +107,7 @@ func (s *Server) code(err error) int16 {
 var detailedCodes = []*kerr.Error{
 	kerr.MessageTooLarge, kerr.CorruptMessage, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.UnsupportedCompressionType,
 	kerr.OutOfOrderSequenceNumber, kerr.InvalidProducerEpoch, kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend,
+	kerr.InvalidTxnState, kerr.TransactionAbortable,
 }
 
 // internalNames removes the prefixes of Go packages and protobuf enums from a message.

@@ -70,7 +70,8 @@ var sentinelValues = map[string][]error{
 	"partlog": {
 		partlog.ErrCorruptBatch, partlog.ErrBatchTooLarge, partlog.ErrOutOfOrderSequence, partlog.ErrInvalidProducerEpoch,
 		partlog.ErrOffsetOutOfRange, partlog.ErrNonContiguous, partlog.ErrLeaderEpoch, partlog.ErrStorage, partlog.ErrNoSpace, partlog.ErrClosed,
-		partlog.ErrIdentity, partlog.ErrUnsupportedVersion,
+		partlog.ErrIdentity, partlog.ErrUnsupportedVersion, partlog.ErrUnverified, partlog.ErrStaleVerification,
+		partlog.ErrInvalidTxnState, partlog.ErrTooManyTransactions, partlog.ErrCoordinatorFenced,
 	},
 	"client": {client.ErrClosed, client.ErrChangeOverridden, client.ErrOlderNode},
 	"recordbatch": {

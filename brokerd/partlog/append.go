@@ -14,9 +14,10 @@ import (
 // If the batch is a retry by an idempotent producer, Append writes nothing. It returns the original offsets and sets
 // Duplicate.
 //
-// The errors are ErrCorruptBatch, ErrBatchTooLarge, ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrLeaderEpoch,
-// ErrNoSpace, ErrClosed and ErrStorage. After ErrStorage the batch may still appear when the log is reopened. After the
-// others nothing was written.
+// The errors are ErrCorruptBatch, ErrBatchTooLarge, ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrUnverified,
+// ErrStaleVerification, ErrInvalidTxnState, ErrTooManyTransactions, ErrLeaderEpoch, ErrNoSpace, ErrClosed and
+// ErrStorage. After ErrStorage the batch may still appear when the log is reopened. After the others nothing was
+// written.
 func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
 	parse := parseWhole
 	if opts.ChecksumVerified {
@@ -24,7 +25,7 @@ func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (Appen
 	}
 	h, err := parse(batch)
 	if err == nil {
-		err = l.checkFromClient(h, len(batch), opts)
+		err = l.checkFromClient(h, len(batch))
 	}
 	if err != nil {
 		return AppendInfo{}, err
@@ -49,7 +50,7 @@ func parseWhole(b []byte) (recordbatch.Header, error) {
 
 // checkFromClient checks the rules that apply only to a new batch. A replicated batch may have gaps from compaction, so
 // followers skip them.
-func (l *Log) checkFromClient(h recordbatch.Header, size int, opts AppendOptions) error {
+func (l *Log) checkFromClient(h recordbatch.Header, size int) error {
 	switch {
 	case h.Size() != int64(size):
 		return fmt.Errorf("%w: header says %d bytes, got %d", ErrCorruptBatch, h.Size(), size)
@@ -57,7 +58,7 @@ func (l *Log) checkFromClient(h recordbatch.Header, size int, opts AppendOptions
 		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrBatchTooLarge, size, l.opts.MaxBatchBytes)
 	case h.RecordCount == 0 || h.RecordCount-1 != h.LastOffsetDelta:
 		return fmt.Errorf("%w: record count %d does not match last offset delta %d", ErrCorruptBatch, h.RecordCount, h.LastOffsetDelta)
-	case h.IsControl() && opts.Origin != OriginCoordinator:
+	case h.IsControl():
 		return fmt.Errorf("%w: control batch from a client", ErrCorruptBatch)
 	}
 	return nil
@@ -67,41 +68,60 @@ func (l *Log) checkFromClient(h recordbatch.Header, size int, opts AppendOptions
 //
 // The producer check and the write happen under one lock. Otherwise a retry on a second connection could pass the check
 // while the original is being written.
-//
-// Setting the base offset and the leader epoch needs no new checksum, because both fields come before the checksummed
-// bytes. Records store their offsets relative to the base, so a compressed batch stays compressed.
 func (l *Log) appendAsLeader(batch []byte, h recordbatch.Header, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
-	if err := l.writable(); err != nil {
+	if err := l.checkLeaderEpoch(leaderEpoch); err != nil {
 		return AppendInfo{}, err
 	}
-	v := l.view.Load()
-	if last, ok := v.epochs.latest(); leaderEpoch < 0 || ok && leaderEpoch < last.epoch {
-		return AppendInfo{}, fmt.Errorf("%w: append in epoch %d, but the log already has epoch %d", ErrLeaderEpoch, leaderEpoch, last.epoch)
-	}
-	repeat, err := l.producers.check(h, opts.Origin)
+	ps := l.producers
+	repeat, err := ps.check(h, opts)
 	if err != nil {
 		return AppendInfo{}, err
 	}
 	if repeat != nil {
 		return AppendInfo{
 			BaseOffset: repeat.lastOffset - int64(repeat.offsetDelta), LastOffset: repeat.lastOffset,
-			MaxTimestamp: repeat.maxTimestamp, LogStartOffset: v.start, Duplicate: true,
+			MaxTimestamp: repeat.maxTimestamp, LogStartOffset: l.StartOffset(), Duplicate: true,
 		}, nil
 	}
-	recordbatch.SetPosition(batch, l.next, leaderEpoch)
 	if opts.LogAppendTimeMs > 0 {
 		recordbatch.SetLogAppendTime(batch, opts.LogAppendTimeMs)
 	}
-	if h, err = parseHeader(batch); err != nil {
+	lostMarker := h.IsTransactional() && ps.txns.isOpen(h.ProducerID) && h.ProducerEpoch > ps.byID[h.ProducerID].epoch
+	info, err := l.writeAsLeader(batch, leaderEpoch)
+	if err == nil && h.IsTransactional() {
+		info.LostMarker = lostMarker
+		if e := ps.verifying[h.ProducerID]; e != nil && e.epoch <= h.ProducerEpoch {
+			delete(ps.verifying, h.ProducerID) // the later batches of the transaction need no entry
+		}
+	}
+	return info, err
+}
+
+// checkLeaderEpoch checks that a leader may append in leaderEpoch. l.writer must be held.
+func (l *Log) checkLeaderEpoch(leaderEpoch int32) error {
+	if err := l.writable(); err != nil {
+		return err
+	}
+	if last, ok := l.view.Load().epochs.latest(); leaderEpoch < 0 || ok && leaderEpoch < last.epoch {
+		return fmt.Errorf("%w: append in epoch %d, but the log already has epoch %d", ErrLeaderEpoch, leaderEpoch, last.epoch)
+	}
+	return nil
+}
+
+// writeAsLeader writes a checked batch at the end of the log. l.writer must be held.
+//
+// Setting the base offset and the leader epoch needs no new checksum, because both fields come before the checksummed
+// bytes. Records store their offsets relative to the base, so a compressed batch stays compressed.
+func (l *Log) writeAsLeader(batch []byte, leaderEpoch int32) (AppendInfo, error) {
+	recordbatch.SetPosition(batch, l.next, leaderEpoch)
+	h, err := parseHeader(batch)
+	if err != nil {
 		return AppendInfo{}, err
 	}
 	if err := l.write(batch, []recordbatch.Header{h}); err != nil {
 		return AppendInfo{}, err
 	}
-	return AppendInfo{
-		BaseOffset: h.BaseOffset, LastOffset: h.LastOffset(),
-		MaxTimestamp: h.MaxTimestamp, LogStartOffset: v.start,
-	}, nil
+	return AppendInfo{BaseOffset: h.BaseOffset, LastOffset: h.LastOffset(), MaxTimestamp: h.MaxTimestamp, LogStartOffset: l.StartOffset()}, nil
 }
 
 // AppendAsFollower appends fetched batches without changing them. leaderEpoch is the epoch of the fetch request.
@@ -212,18 +232,18 @@ func (l *Log) write(batches []byte, headers []recordbatch.Header) error {
 	case err != nil:
 		return l.writeError("append to", err)
 	}
-	l.commit(active, headers)
+	l.commit(active, batches, headers)
 	return nil
 }
 
 // commit updates the index, the epoch history and the producer state for written batches. It publishes the end offset
 // last, so a reader that sees the new end also sees everything else. l.writer must be held.
 //
-//	writer stores   epochs and index -> segment size -> end offset
+//	writer stores   epochs, transactions and indexes -> segment size -> end offset
 //	reader loads    end offset -> view -> segment size
 //
 // With FlushBatch the last step is left to flush, so l.next can be ahead of l.end.
-func (l *Log) commit(active *segment, headers []recordbatch.Header) {
+func (l *Log) commit(active *segment, batches []byte, headers []recordbatch.Header) {
 	if invariants.Enabled {
 		l.assertAppend(headers)
 	}
@@ -235,8 +255,11 @@ func (l *Log) commit(active *segment, headers []recordbatch.Header) {
 	for _, h := range headers {
 		l.assignEpoch(epochEntry{h.LeaderEpoch, h.BaseOffset})
 		l.producers.update(h, nowMs)
+		if inTransaction(h) {
+			l.commitTransactional(active, h, batches, nowMs)
+		}
 		active.addToIndex(h, position)
-		position += h.Size()
+		position, batches = position+h.Size(), batches[h.Size():]
 	}
 	l.untouched.Store(false)
 	l.next = headers[len(headers)-1].NextOffset()

@@ -103,23 +103,26 @@ func forEachWritable(logs []*closingLog, step func(*closingLog) error) {
 
 // stageFiles writes the same files as Close, but under temporary names, which Open deletes.
 func (l *closingLog) stageFiles() (err error) {
-	stage := func(name, magic string, body []byte) {
+	stage := func(name string, raw []byte) {
 		if err == nil {
-			err = writeTmp(l.opts.FS, name+tmpSuffix, sealEnvelope(magic, body), false)
+			err = writeTmp(l.opts.FS, name+tmpSuffix, raw, false)
 			l.staged = append(l.staged, name)
 		}
 	}
 	v := l.view.Load()
 	for _, s := range v.segments {
 		if x := s.index.Load(); x != nil {
-			head := indexHead{s.base, s.size.Load(), s.newest.Load(), s.newestOffset.Load()}
-			stage(segmentFile(l.dir, s.base, indexSuffix), indexMagic, x.encodeOffsets(head))
-			stage(segmentFile(l.dir, s.base, timeIndexSuffix), timeIndexMagic, x.encodeTimes(head))
+			offsets, times := s.encodeIndex(x)
+			stage(segmentFile(l.dir, s.base, indexSuffix), offsets)
+			stage(segmentFile(l.dir, s.base, timeIndexSuffix), times)
+		}
+		if x := s.unsavedAborts(); x != nil {
+			stage(segmentFile(l.dir, s.base, abortedSuffix), sealEnvelope(abortedMagic, x.encode(s.base, s.size.Load())))
 		}
 	}
-	stage(snapshotName(l.dir, l.next), snapshotMagic, l.producers.encode(l.next))
+	stage(snapshotName(l.dir, l.next), l.producers.encode(l.next).sealed())
 	if l.epochsUnsaved || !slices.Equal(v.epochs, l.epochsSaved) {
-		stage(filepath.Join(l.dir, epochsName), epochsMagic, v.epochs.encode())
+		stage(filepath.Join(l.dir, epochsName), sealEnvelope(epochsMagic, v.epochs.encode()))
 	}
 	if err != nil {
 		return err

@@ -88,7 +88,7 @@ func (l *Log) saveAll() error {
 			return err
 		}
 	}
-	if err := unlessNoSpace(l.saveSnapshot(&pendingSnapshot{l.next, l.producers.encode(l.next)})); err != nil {
+	if err := unlessNoSpace(l.saveSnapshot(l.producers.encode(l.next))); err != nil {
 		return err
 	}
 	return l.writeMeta(l.currentMeta(true), v.epochs)

@@ -11,15 +11,15 @@ import (
 
 // CleanPolicy configures a compaction. As in Kafka, "clean" and "compact" mean the same.
 type CleanPolicy struct {
-	// UpTo is the high watermark. Records from there on are ignored: they may still be truncated, so they must not
-	// replace older ones.
+	// UpTo is the last stable offset. Records from there on are ignored: they may still be truncated or aborted, so they
+	// must not replace older ones.
 	UpTo int64
 	// MinLag is min.compaction.lag.ms. Compaction stops at the first segment with a younger record.
 	MinLag time.Duration
 	// AheadMax has the same meaning as in RetentionPolicy.
 	AheadMax time.Duration
-	// TombstoneAge is delete.retention.ms: how long a tombstone is kept after its first compaction. KeepTombstones
-	// keeps all tombstones regardless of age.
+	// TombstoneAge is delete.retention.ms: how long a tombstone is kept after its first compaction, and a marker after
+	// the last record of its transaction. KeepTombstones keeps all tombstones and markers regardless of age.
 	TombstoneAge   time.Duration
 	KeepTombstones bool
 	// MaxKeys limits the keys in memory. At the limit, Clean compacts the part that it has read and leaves the rest for
@@ -133,8 +133,9 @@ func (l *Log) cleanable(v *view, p CleanPolicy) (int64, error) {
 	return end, nil
 }
 
-// Clean compacts the log: it removes every record that has a later record with the same key. Like Kafka's Cleaner, it
-// first reads the dirty part to find the last offset of each key, and then rewrites the segments.
+// Clean compacts the log: it removes every record that has a later record with the same key, and the records of
+// aborted transactions. Like Kafka's Cleaner, it first reads the dirty part to find the last offset of each key, and
+// then rewrites the segments.
 //
 // Offsets do not change. Unlike in Kafka, removed batches leave no gap. An empty placeholder batch covers their
 // offsets:
@@ -186,9 +187,15 @@ type compaction struct {
 	latest latestOffsets
 	// end is the offset up to which latest covers the log.
 	end int64
-	// remembered holds the sorted last offsets of the batches that duplicate detection needs.
+	// remembered holds the sorted last offsets of the batches and markers that the producer state needs.
 	remembered []int64
-	done       Cleaned
+	// aborted has the aborted transactions of the segment that is being read, sorted by abortEntry.compare.
+	aborted []abortEntry
+	// remains is indexed by producer id, and spans all segments of the compaction.
+	remains map[int64]txnRemains
+	// keepMarkers is true if no marker may be removed.
+	keepMarkers bool
+	done        Cleaned
 }
 
 // run performs the compaction. It collects keys only from the dirty part, but rewrites from the start of the log,
@@ -203,8 +210,9 @@ func (c *compaction) run() error {
 	if err != nil || end <= from {
 		return c.checkConflict(err)
 	}
-	// Flush first. Otherwise a power cut could lose a key's new record after its old one was removed.
-	if err := c.l.flushTo(end); err != nil {
+	// Flush first. Otherwise a power cut could lose a key's new record after its old one was removed. It could also
+	// lose the marker, beyond end, on which the removal relied.
+	if err := c.l.Flush(); err != nil {
 		return c.checkConflict(err)
 	}
 	if err := c.buildOffsetMap(from, end); err != nil || c.end <= from {
@@ -214,6 +222,8 @@ func (c *compaction) run() error {
 		return c.checkConflict(err)
 	}
 	segments := c.v.from(c.v.start)
+	// Until Retain has deleted the segments below the log start offset, a replay finds their records and needs their markers.
+	c.remains, c.keepMarkers = map[int64]txnRemains{}, c.p.KeepTombstones || len(segments) < len(c.v.segments)
 	segments = segments[:len(segments)-1]
 	for len(segments) > 0 && segments[0].base < c.end {
 		n, err := c.rewrite(segments)
@@ -256,13 +266,16 @@ func (c *compaction) buildOffsetMap(from, end int64) error {
 		if c.v.segments[i+1].base <= from || s.base >= end {
 			continue
 		}
+		if _, err := c.loadAborted(s); err != nil {
+			return fmt.Errorf("read segment %d: %w", s.base, err)
+		}
 		err := c.visit(s, from, func(h recordbatch.Header, batch []byte) (bool, error) {
 			if h.NextOffset() > end || len(c.latest) >= c.p.MaxKeys {
 				end = c.end
 				return false, nil
 			}
 			c.end = h.NextOffset()
-			if h.IsControl() || h.RecordCount == 0 {
+			if _, aborted := c.abortOf(h); aborted || h.IsControl() || h.RecordCount == 0 {
 				return true, nil
 			}
 			return true, c.p.Keys(batch, c.latest.add)
@@ -284,6 +297,9 @@ func (c *compaction) rememberProducers() error {
 	for _, p := range ps.byID {
 		for _, b := range p.sent() {
 			c.remembered = append(c.remembered, b.lastOffset)
+		}
+		if p.marker != nil {
+			c.remembered = append(c.remembered, p.marker.offset)
 		}
 	}
 	slices.Sort(c.remembered)

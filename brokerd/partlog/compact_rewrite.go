@@ -29,6 +29,11 @@ type segmentWriter struct {
 	index    indexBuilder
 	// placeholder covers the current run of removed batches. It is nil if the last batch was kept.
 	placeholder *recordbatch.Header
+	// aborts and oldestOpen are for the new segment's abortIndex.
+	aborts     []abortEntry
+	oldestOpen int64
+	// removedMarker is the offset of the last marker that the new segment lacks, or NoOffset.
+	removedMarker int64
 }
 
 // rewrite compacts as many of the given segments as fit into one, replaces them, and returns their number.
@@ -42,7 +47,7 @@ func (c *compaction) rewrite(segments []*segment) (n int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("rewrite segment %d: %w", base, err)
 	}
-	r := &segmentWriter{compaction: c, file: file, index: newIndexBuilder(base, c.l.opts.IndexIntervalBytes)}
+	r := &segmentWriter{compaction: c, file: file, index: newIndexBuilder(base, c.l.opts.IndexIntervalBytes), removedMarker: NoOffset}
 	n, err = r.fill(segments)
 	if err = errors.Join(err, file.Close()); err == nil {
 		err = c.l.replace(c, segments[:n], r)
@@ -69,8 +74,15 @@ func (r *segmentWriter) fill(segments []*segment) (n int, err error) {
 	for ; n < len(segments); n++ {
 		s := segments[n]
 		full := r.position+int64(len(r.out))+s.size.Load() > most || r.endOf(s)-segments[0].base > math.MaxInt32
-		if n > 0 && (full || s.base >= r.end) {
+		if n > 0 && (full || s.base >= r.end || len(r.aborts) >= segmentAbortsMax) {
 			break
+		}
+		aborts, err := r.loadAborted(s)
+		if err != nil {
+			return n, err
+		}
+		if aborts != noTransactions {
+			r.oldestOpen = aborts.oldestOpen
 		}
 		at, err := s.modTime()
 		if err != nil {
@@ -105,22 +117,27 @@ func (r *segmentWriter) fill(segments []*segment) (n int, err error) {
 // The delay protects a consumer that read the old value just before Monday 10:00. It has a day to reach the tombstone.
 // If it takes longer, it never sees that the key was deleted.
 func (r *segmentWriter) compactBatch(h recordbatch.Header, batch []byte) error {
-	if h.NextOffset() > r.end || h.IsControl() {
-		return r.keep(batch)
+	switch {
+	case h.NextOffset() <= r.end && markerOf(h, batch) != nil:
+		return r.compactMarker(h, batch)
+	case h.NextOffset() > r.end || h.IsControl():
+		return r.keepUnchanged(h, batch)
 	}
-	if h.RecordCount > 0 {
+	var kept []byte
+	if _, aborted := r.abortOf(h); h.RecordCount > 0 && !aborted {
+		var err error
 		now := r.l.opts.Now()
 		horizon := deleteHorizon(h)
-		kept, err := r.p.Filter(batch, now.Add(r.p.TombstoneAge).UnixMilli(), func(offset int64, key []byte, tombstone bool) bool {
+		kept, err = r.p.Filter(batch, now.Add(r.p.TombstoneAge).UnixMilli(), func(offset int64, key []byte, tombstone bool) bool {
 			expired := tombstone && !r.p.KeepTombstones && horizon != noTimestamp && horizon <= now.UnixMilli()
 			return !expired && !r.latest.superseded(offset, key)
 		})
 		if err != nil {
 			return fmt.Errorf("%w: records from offset %d: %w", ErrCorruptBatch, h.BaseOffset, err)
 		}
-		if kept != nil {
-			return r.keep(kept)
-		}
+	}
+	if r.noteRemains(h, kept != nil); kept != nil {
+		return r.keep(kept)
 	}
 	if _, found := slices.BinarySearch(r.remembered, h.LastOffset()); found && h.IsIdempotent() {
 		return r.keep(h.EmptyBatch())
@@ -139,6 +156,7 @@ func (r *segmentWriter) drop(h recordbatch.Header) error {
 		return err
 	}
 	h.ProducerID, h.ProducerEpoch, h.BaseSequence = -1, -1, -1
+	h.Attributes &^= recordbatch.AttrTransactional | recordbatch.AttrControl
 	r.placeholder = &h
 	return nil
 }

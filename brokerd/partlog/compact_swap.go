@@ -94,6 +94,13 @@ func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 	if err := errors.Join(l.writable(), c.logChanged()); err != nil {
 		return err
 	}
+	// A snapshot from before a removed marker can have its transaction open, and a replay would never end it. The
+	// directory sync below makes the deletion durable before the commit point.
+	if r.removedMarker != NoOffset {
+		if err := l.removeSnapshots(func(offset int64) bool { return offset <= r.removedMarker }); err != nil {
+			return l.fail("compact", err)
+		}
+	}
 	m := cleanedMark{upTo: l.cleaned.Load(), base: group[0].base, end: c.endOf(group[len(group)-1])}
 	if err := m.syncAndWrite(l.opts.FS, l.dir); err != nil {
 		return l.failUnlessNoSpace("compact", err)
@@ -102,6 +109,7 @@ func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 	s.size.Store(r.position)
 	s.synced = r.position
 	s.setIndex(r.index)
+	s.aborts.Store(r.abortIndex())
 	if err := l.swap(c, group, s); err != nil {
 		return l.fail("compact", err)
 	}
@@ -140,7 +148,7 @@ func (l *Log) swap(c *compaction, group []*segment, s *segment) error {
 // endReplacing deletes the files of the replaced segments and resets the mark. l.disk must be held.
 func (l *Log) endReplacing(m cleanedMark, group []*segment) error {
 	err := group[0].close()
-	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
+	for _, suffix := range indexSuffixes {
 		err = errors.Join(err, removeFile(l.opts.FS, segmentFile(l.dir, m.base, suffix)))
 	}
 	for _, s := range group[1:] {
@@ -223,7 +231,7 @@ func (l *Log) resumeCleaning(names []string) ([]string, error) {
 // replaced reports whether the replacement deletes the named file. It deletes all files in its range except the first
 // segment's log file, which it overwrites.
 func (m cleanedMark) replaced(name string) bool {
-	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix} {
+	for _, suffix := range append([]string{logSuffix}, indexSuffixes...) {
 		for _, base := range offsetsOf([]string{name}, suffix) {
 			return m.base < base && base < m.end || m.replaces() && base == m.base && suffix != logSuffix
 		}

@@ -13,6 +13,18 @@ var (
 	ErrOutOfOrderSequence = errors.New("partlog: out of order sequence number")
 	// ErrInvalidProducerEpoch is returned when the log has already seen a higher epoch of the batch's producer.
 	ErrInvalidProducerEpoch = errors.New("partlog: invalid producer epoch")
+	// ErrUnverified is returned when a batch would open a transaction without a valid Verification. The caller can
+	// verify again.
+	ErrUnverified = errors.New("partlog: the transaction is not verified")
+	// ErrStaleVerification is returned when a deposed transaction coordinator has confirmed the Verification.
+	ErrStaleVerification = errors.New("partlog: the transaction was verified by a deposed coordinator")
+	// ErrInvalidTxnState is returned for a batch outside the producer's open transaction, and for an operator's marker
+	// without an open transaction.
+	ErrInvalidTxnState = errors.New("partlog: invalid transaction state")
+	// ErrTooManyTransactions is returned to a new producer when Options.MaxProducers transactions are open.
+	ErrTooManyTransactions = errors.New("partlog: too many open transactions")
+	// ErrCoordinatorFenced is returned for a marker with a lower coordinator epoch than the producer's last one.
+	ErrCoordinatorFenced = errors.New("partlog: the transaction coordinator is fenced")
 	// ErrOffsetOutOfRange is returned for an offset before the start or after the end of the log.
 	ErrOffsetOutOfRange = errors.New("partlog: offset out of range")
 	// ErrNonContiguous is returned when a follower's batch does not start at

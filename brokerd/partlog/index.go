@@ -18,11 +18,17 @@ const (
 	// timeIndexVersion is the current format of the time index. Version 1 copied timestamps from batch headers, which
 	// some clients leave unset.
 	timeIndexVersion = 2
+	// indexTxnVersion is the version of the offset index of a segment with transactional batches. It says that the
+	// segment needs an index of aborted transactions. The payload is that of version 1, which other segments keep.
+	indexTxnVersion = 2
 	// indexHeadBytes is the encoded size of indexHead.
 	indexHeadBytes      = 32
 	indexEntryBytes     = 8
 	timeIndexEntryBytes = 12
 )
+
+// indexSuffixes name the files that are derived from a segment, and are deleted with it.
+var indexSuffixes = []string{indexSuffix, timeIndexSuffix, abortedSuffix}
 
 // indexEntry holds the file position of a batch. The index is sparse, with one entry per Options.IndexIntervalBytes. A
 // lookup finds the nearest earlier entry and scans from there. The first batch has no entry.
@@ -56,6 +62,8 @@ type index struct {
 	entries []indexEntry
 	// legacyTimes is true if the timestamps come from a version 1 time index.
 	legacyTimes bool
+	// transactional is true if the entries come from an offset index of indexTxnVersion.
+	transactional bool
 }
 
 // floorOffset returns the position of the last entry at or before the relative offset, or 0 if no such entry exists.
@@ -156,33 +164,19 @@ func segmentFile(dir string, base int64, suffix string) string {
 }
 
 func readIndexFiles(fsys FS, dir string, base int64) (*index, indexHead, error) {
-	offsets, err := readSmallFile(fsys, segmentFile(dir, base, indexSuffix), indexMagic)
+	version, offsets, err := readVersioned(fsys, segmentFile(dir, base, indexSuffix), indexMagic)
 	if err != nil {
 		return nil, indexHead{}, err
 	}
-	name := segmentFile(dir, base, timeIndexSuffix)
-	file, err := readWhole(fsys, name)
+	timesVersion, times, err := readVersioned(fsys, segmentFile(dir, base, timeIndexSuffix), timeIndexMagic)
 	if err != nil {
 		return nil, indexHead{}, err
-	}
-	times, err := openEnvelope(timeIndexMagic, file)
-	if err != nil {
-		return nil, indexHead{}, fmt.Errorf("%s: %w", name, err)
 	}
 	x, head, err := decodeIndex(offsets, times)
 	if err == nil {
-		x.legacyTimes = binary.BigEndian.Uint32(file[4:]) < timeIndexVersion
+		x.legacyTimes, x.transactional = timesVersion < timeIndexVersion, version == indexTxnVersion
 	}
 	return x, head, err
-}
-
-// writeIndexFiles writes both files without an fsync. If a crash damages one, its checksum fails and it is rebuilt.
-func writeIndexFiles(fsys FS, dir string, head indexHead, x *index) error {
-	offsets := segmentFile(dir, head.base, indexSuffix)
-	if err := writeSmallFile(fsys, offsets, indexMagic, x.encodeOffsets(head), false); err != nil {
-		return err
-	}
-	return writeSmallFile(fsys, segmentFile(dir, head.base, timeIndexSuffix), timeIndexMagic, x.encodeTimes(head), false)
 }
 
 // indexBuilder builds an index from batches in log order.
@@ -192,6 +186,8 @@ type indexBuilder struct {
 	// indexedAt is the position of the last entry.
 	indexedAt            int64
 	newest, newestOffset int64
+	// transactional is true once a batch can open or end a transaction.
+	transactional bool
 }
 
 func newIndexBuilder(base int64, interval int) indexBuilder {
@@ -199,6 +195,7 @@ func newIndexBuilder(base int64, interval int) indexBuilder {
 }
 
 func (b *indexBuilder) add(h recordbatch.Header, position int64) {
+	b.transactional = b.transactional || inTransaction(h)
 	if position-b.indexedAt >= b.interval {
 		b.entries = append(b.entries, indexEntry{uint32(h.BaseOffset - b.base), uint32(position), b.newest})
 		b.indexedAt = position

@@ -31,12 +31,14 @@ type Log struct {
 	cleaner gate
 	ending  atomic.Bool
 
-	// Readers use view, end, flushed and generation without a lock.
+	// Readers use view, end, flushed, undecided and generation without a lock.
 	view atomic.Pointer[view]
 	// end is EndOffset.
 	end atomic.Int64
 	// flushed is FlushedOffset. It changes only under disk.
 	flushed atomic.Int64
+	// undecided is the state behind LastStableOffset. It changes only under writer.
+	undecided atomic.Pointer[undecided]
 	// generation is a sequence lock. It is odd while a truncation or compaction changes existing data. A reader retries
 	// if it changed during the read.
 	generation atomic.Uint64
@@ -78,12 +80,6 @@ type view struct {
 }
 
 func (v *view) active() *segment { return v.segments[len(v.segments)-1] }
-
-// pendingSnapshot is an encoded producer snapshot that is not on disk yet.
-type pendingSnapshot struct {
-	offset int64
-	body   []byte
-}
 
 // Recovered returns what Open had to repair.
 func (l *Log) Recovered() Recovered { return l.recovered }
@@ -143,6 +139,8 @@ func (l *Log) EndOffsetForEpoch(epoch int32) (int32, int64) {
 
 // AssignEpoch records that a leader epoch starts at startOffset, and drops conflicting entries. A replica calls it when
 // it becomes leader. It does no I/O: batches carry their epoch, so recovery can rebuild the entry.
+//
+// It ends all verifications in progress, because another leader may have appended their markers.
 func (l *Log) AssignEpoch(epoch int32, startOffset int64) error {
 	if epoch < 0 || startOffset < 0 {
 		return fmt.Errorf("%w: negative epoch %d or start offset %d", ErrLeaderEpoch, epoch, startOffset)
@@ -153,6 +151,7 @@ func (l *Log) AssignEpoch(epoch int32, startOffset int64) error {
 		return err
 	}
 	l.assignEpoch(epochEntry{epoch, startOffset})
+	l.producers.verifying = nil
 	return nil
 }
 

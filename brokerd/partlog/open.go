@@ -100,7 +100,7 @@ func (l *Log) removeOrphanIndexes(names []string) error {
 	for _, s := range l.view.Load().segments {
 		bases[s.base] = true
 	}
-	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
+	for _, suffix := range indexSuffixes {
 		for _, base := range offsetsOf(names, suffix) {
 			if bases[base] {
 				continue
@@ -207,8 +207,7 @@ func (l *Log) install(v *view, end int64) error {
 	if err := v.active().loadIndex(); err != nil {
 		return err
 	}
-	var err error
-	if l.producers, err = l.replay(v.segments, end); err != nil {
+	if err := l.loadProducers(v, end); err != nil {
 		return err
 	}
 	if l.recovered.Unclean {

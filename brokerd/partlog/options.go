@@ -45,7 +45,7 @@ type Options struct {
 	// Flush says when an append reaches the disk.
 	Flush FlushPolicy
 	// ProducerExpiration is how long an idle idempotent producer is
-	// remembered; MaxProducers bounds how many are.
+	// remembered; MaxProducers bounds how many are. A producer with an open transaction is never forgotten.
 	ProducerExpiration time.Duration
 	MaxProducers       int
 	// Timestamps calls visit for each record of a batch until visit returns false; see recordbatch.Timestamps. If it is
@@ -89,8 +89,7 @@ type Origin int
 const (
 	// OriginClient is a producer: sequence numbers are checked.
 	OriginClient Origin = iota
-	// OriginCoordinator is this broker's own group or transaction
-	// coordinator: control batches are allowed, sequences are not checked.
+	// OriginCoordinator is this broker's own group or transaction coordinator: sequence numbers are not checked.
 	OriginCoordinator
 )
 
@@ -101,6 +100,8 @@ type AppendOptions struct {
 	Origin          Origin
 	// ChecksumVerified skips the CRC check, because the caller has done it before taking its own locks.
 	ChecksumVerified bool
+	// Verification is needed if the batch opens a transaction.
+	Verification Verification
 }
 
 // AppendInfo is the result of an append.
@@ -113,6 +114,9 @@ type AppendInfo struct {
 	LogStartOffset int64
 	// Duplicate is true if the log already had the batch and nothing was written.
 	Duplicate bool
+	// LostMarker is true if the batch continues a transaction of an older producer epoch, whose marker never arrived. As
+	// in Kafka, the next marker ends both.
+	LostMarker bool
 }
 
 // ReadInfo is the result of a read.
@@ -123,6 +127,9 @@ type ReadInfo struct {
 	// FirstOffset is the base offset of the first batch, which may be below the requested offset. NextOffset is the
 	// offset for the next read.
 	FirstOffset, NextOffset int64
+	// Aborted lists the aborted transactions that overlap the records, sorted by first offset; see
+	// ReadRequest.ListAborted.
+	Aborted []AbortedTxn
 }
 
 // RetentionPolicy says what Retain may delete.

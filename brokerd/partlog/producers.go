@@ -31,6 +31,8 @@ type producer struct {
 	// batches holds the last count batches of this epoch, oldest first.
 	batches [rememberedBatches]sentBatch
 	count   int
+	// marker is nil until a transaction of the producer has ended.
+	marker *lastMarker
 }
 
 func (p *producer) sent() []sentBatch { return p.batches[:p.count] }
@@ -46,22 +48,26 @@ func (p *producer) remember(b sentBatch) {
 
 // producers is the state of a log's idempotent producers (KIP-98), like Kafka's ProducerStateManager.
 //
-// It is derived from the batch headers, so every replica builds the same state and a new leader also detects retries.
+// It is derived from the batches, so every replica builds the same state and a new leader also detects retries.
 // Snapshots speed up the rebuild, and keep the state of batches that retention has deleted.
 type producers struct {
 	byID map[int64]*producer
 	// limit caps the size of byID (I20). At the limit, the longest idle producers are evicted. The next batch of an
-	// evicted producer is accepted with any sequence number.
+	// evicted producer is accepted with any sequence number. A producer with an open transaction is never evicted.
 	limit int
+	// txns has the transactions. Invariant: the producer of each open one is in byID.
+	txns transactions
+	// verifying has the leader's verification entries by producer id, at most limit. They are not stored.
+	verifying map[int64]*verificationEntry
 }
 
 func newProducers(most int) *producers {
 	return &producers{byID: make(map[int64]*producer), limit: most}
 }
 
-// check validates a batch's producer epoch and sequence number, like Kafka's ProducerAppendInfo. If the batch is a
-// duplicate, it returns the original. An unknown producer may start at any sequence number, because its state may have
-// expired (KIP-360).
+// check validates a batch's producer epoch, transaction and sequence number, like Kafka's ProducerAppendInfo. If the
+// batch is a duplicate, it returns the original. Outside a transaction, an unknown producer may start at any sequence
+// number, because its state may have expired (KIP-360).
 //
 // Suppose that a producer in epoch 3 has appended six batches with sequences 0-9, 10-19, and so on up to 50-59:
 //
@@ -73,26 +79,40 @@ func newProducers(most int) *producers {
 //	epoch 2, any     ErrInvalidProducerEpoch
 //
 // Rejecting 70-79 keeps the records in order when 60-69 failed and the client is about to retry it.
-func (ps *producers) check(h recordbatch.Header, origin Origin) (*sentBatch, error) {
-	p, known := ps.byID[h.ProducerID]
-	if h.ProducerID < 0 || !known {
+func (ps *producers) check(h recordbatch.Header, opts AppendOptions) (*sentBatch, error) {
+	if h.ProducerID < 0 {
 		return nil, nil
 	}
-	if origin == OriginClient && h.IsIdempotent() && h.ProducerEpoch == p.epoch {
-		for _, b := range p.sent() {
+	p, known := ps.byID[h.ProducerID]
+	if !known {
+		if open := len(ps.txns.open); open >= ps.limit {
+			return nil, fmt.Errorf("%w: the partition has %d, so it cannot remember producer %d", ErrTooManyTransactions, open, h.ProducerID)
+		}
+		return nil, ps.checkTransaction(nil, h, opts.Verification)
+	}
+	if err := p.checkEpoch(h.ProducerID, h.ProducerEpoch); err != nil {
+		return nil, err
+	}
+	sequenced := opts.Origin == OriginClient && h.IsIdempotent()
+	if sequenced && h.ProducerEpoch == p.epoch {
+		for i, b := range p.sent() {
 			if b.firstSequence == h.BaseSequence && b.lastSequence == lastSequence(h) {
-				return &b, nil
+				return &p.batches[i], nil
 			}
 		}
 	}
-	if h.ProducerEpoch < p.epoch {
-		return nil, fmt.Errorf("%w: producer %d sent epoch %d, the log has %d",
-			ErrInvalidProducerEpoch, h.ProducerID, h.ProducerEpoch, p.epoch)
-	}
-	if origin != OriginClient || !h.IsIdempotent() {
-		return nil, nil
+	if err := ps.checkTransaction(p, h, opts.Verification); err != nil || !sequenced {
+		return nil, err
 	}
 	return nil, p.checkSequence(h)
+}
+
+// checkEpoch refuses a producer epoch below the log's.
+func (p *producer) checkEpoch(id int64, epoch int16) error {
+	if epoch < p.epoch {
+		return fmt.Errorf("%w: producer %d sent epoch %d, the log has %d", ErrInvalidProducerEpoch, id, epoch, p.epoch)
+	}
+	return nil
 }
 
 // checkSequence checks that the batch directly follows the producer's last one. A new producer epoch starts at 0.
@@ -102,10 +122,14 @@ func (p *producer) checkSequence(h recordbatch.Header) error {
 		want = addSequence(p.batches[p.count-1].lastSequence, 1)
 	}
 	if h.BaseSequence != want {
-		return fmt.Errorf("%w: producer %d in epoch %d sent sequence %d, expected %d",
-			ErrOutOfOrderSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence, want)
+		return errOutOfOrder(h, want)
 	}
 	return nil
+}
+
+func errOutOfOrder(h recordbatch.Header, want int32) error {
+	return fmt.Errorf("%w: producer %d in epoch %d sent sequence %d, expected %d",
+		ErrOutOfOrderSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence, want)
 }
 
 // update records a batch that was appended or replayed at nowMs.
@@ -128,6 +152,17 @@ func (ps *producers) update(h recordbatch.Header, nowMs int64) {
 	}
 }
 
+// updateTransaction follows update for a batch for which inTransaction is true. See transactions.apply.
+func (ps *producers) updateTransaction(h recordbatch.Header, marker *recordbatch.Marker, nowMs int64) (entry abortEntry, aborted bool) {
+	if p := ps.byID[h.ProducerID]; marker != nil {
+		if p.marker == nil || p.marker.coordinatorEpoch != marker.CoordinatorEpoch {
+			p.marker = &lastMarker{coordinatorEpoch: marker.CoordinatorEpoch, leaderEpoch: NoEpoch}
+		}
+		p.marker.offset = h.BaseOffset
+	}
+	return ps.txns.apply(h, marker, nowMs)
+}
+
 // evictIfFull evicts the most idle eighth of the producers if the map is full. Evicting many at once amortizes the sort.
 func (ps *producers) evictIfFull() {
 	if len(ps.byID) < ps.limit {
@@ -136,24 +171,28 @@ func (ps *producers) evictIfFull() {
 	type idle struct{ seenMs, id int64 }
 	all := make([]idle, 0, len(ps.byID))
 	for id, p := range ps.byID {
-		all = append(all, idle{p.lastSeenMs, id})
+		if !ps.txns.isOpen(id) {
+			all = append(all, idle{p.lastSeenMs, id})
+		}
 	}
 	slices.SortFunc(all, func(a, b idle) int {
 		return cmp.Or(cmp.Compare(a.seenMs, b.seenMs), cmp.Compare(a.id, b.id))
 	})
-	for _, one := range all[:len(all)/8+1] {
+	for _, one := range all[:min(len(ps.byID)/8+1, len(all))] {
 		delete(ps.byID, one.id)
 	}
 }
 
-// expire removes producers that have been idle for longer than age.
+// expire removes producers that have been idle for longer than age, unless they have an open transaction. A marker
+// counts as activity, so it fences late batches for that long (KAFKA-9144).
 func (ps *producers) expire(now time.Time, age time.Duration) {
 	oldest := now.Add(-age).UnixMilli()
 	for id, p := range ps.byID {
-		if p.lastSeenMs < oldest {
+		if p.lastSeenMs < oldest && !ps.txns.isOpen(id) {
 			delete(ps.byID, id)
 		}
 	}
+	ps.expireVerifications(now)
 }
 
 // addSequence adds to a sequence number; they wrap at the largest int32.

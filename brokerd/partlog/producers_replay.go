@@ -2,20 +2,39 @@ package partlog
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// replay rebuilds the producer state at offset end from the newest usable snapshot and the batch headers after it.
+// loadProducers rebuilds the state that appends extend, for a log that ends at end. l.writer must be held, or the log
+// must not be in use yet.
+func (l *Log) loadProducers(v *view, end int64) error {
+	ps, err := l.replay(v.segments, end)
+	if err != nil {
+		return err
+	}
+	l.producers = ps
+	l.publishUndecided()
+	_, err = l.abortsOf(v, len(v.segments)-1)
+	return err
+}
+
+// replay rebuilds the producer state at offset end from the newest usable snapshot and the batches after it. It changes
+// nothing in the log, because compaction uses it too.
 //
 // The state cannot be rolled back, because each new batch pushes an old one out. So a truncation also replays. With
 // snapshots at 1000 and 2000, a truncation to 1700 loads the first and applies the batches from 1000 to 1699.
 //
 // Replayed producers count as seen now. A restart can therefore delay their expiration.
+//
+// A corrupt batch normally costs only duplicate detection. While a transaction is open it is an error, because it may
+// hide the marker.
 func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
 	ps, from, err := l.newestSnapshot(segments[0].base, end)
 	if err != nil {
@@ -32,7 +51,12 @@ func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
 			// numbers are outdated and would reject valid batches.
 			ps = newProducers(l.opts.MaxProducers)
 		}
-		if reached, err = s.replayInto(ps, from, end, nowMs); err != nil {
+		reached, err = s.replay(from, end, func(h recordbatch.Header, marker *recordbatch.Marker) {
+			if ps.update(h, nowMs); inTransaction(h) {
+				ps.updateTransaction(h, marker, nowMs)
+			}
+		})
+		if err != nil && (!errors.Is(err, ErrCorruptBatch) || len(ps.txns.open) > 0) {
 			return nil, err
 		}
 	}
@@ -62,26 +86,30 @@ func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 	return newProducers(l.opts.MaxProducers), first, nil
 }
 
-// replayInto applies the segment's batches between from and end to ps. It returns the offset that it reached, and stops
-// early at a corrupt batch.
-func (s *segment) replayInto(ps *producers, from, end, nowMs int64) (reached int64, err error) {
+// replay calls apply for the segment's batches between from and end. marker is nil unless the batch is one. It returns
+// the offset that it reached, also with ErrCorruptBatch.
+func (s *segment) replay(from, end int64, apply func(h recordbatch.Header, marker *recordbatch.Marker)) (reached int64, err error) {
 	reached = s.base
 	err = s.withFile(func(file File) error {
-		w := s.walker(file, make([]byte, scanWindowBytes), 0)
-		for {
+		w := s.walker(file, make([]byte, min(scanWindowBytes, s.size.Load())), 0)
+		for reached < end {
 			h, err := w.header()
-			if errors.Is(err, io.EOF) || errors.Is(err, ErrCorruptBatch) || err == nil && h.LastOffset() >= end {
+			if errors.Is(err, io.EOF) || err == nil && h.LastOffset() >= end {
 				return nil
 			}
-			if err != nil {
-				return err
+			if err == nil && h.BaseOffset >= from {
+				var marker *recordbatch.Marker
+				if marker, err = w.marker(h); err == nil {
+					apply(h, marker)
+				}
 			}
-			if h.BaseOffset >= from {
-				ps.update(h, nowMs)
+			if err != nil {
+				return fmt.Errorf("replay segment %d at offset %d: %w", s.base, reached, err)
 			}
 			w.skip(h)
 			reached = h.NextOffset()
 		}
+		return nil
 	})
 	return reached, err
 }

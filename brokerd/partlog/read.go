@@ -33,6 +33,8 @@ type ReadRequest struct {
 	// SkipEmpty is for consumers. It omits the empty batches that compaction leaves, because some clients (kafka-go) fail on
 	// two in a row. If only empty batches are left before UpTo, the read returns one of them so that the consumer can advance.
 	SkipEmpty bool
+	// ListAborted is for read_committed, with the last stable offset as UpTo. It fills ReadInfo.Aborted.
+	ListAborted bool
 	// Buffer returns the memory to read into, with a length between least and most. It must not block. If it returns nil,
 	// the read returns no records. If Buffer is nil, the read allocates.
 	Buffer func(least, most int) []byte
@@ -48,7 +50,10 @@ func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
 	for {
 		var info ReadInfo
 		err := l.readConsistent(func(v *view, end int64) (err error) {
-			info, err = l.readFrom(v, end, &r)
+			// One attempt reads both. Otherwise compaction could remove a marker and its entry in between.
+			if info, err = l.readFrom(v, end, &r); err == nil && r.ListAborted {
+				info.Aborted, err = l.listAborted(v, info)
+			}
 			return err
 		})
 		if err == nil && r.refused && len(skipped.Records) > 0 {
@@ -207,7 +212,10 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 }
 
 // containing returns the segment that contains offset.
-func (v *view) containing(offset int64) *segment {
+func (v *view) containing(offset int64) *segment { return v.segments[v.indexOf(offset)] }
+
+// indexOf returns the number of the segment that contains offset, or 0 if offset is below the first one.
+func (v *view) indexOf(offset int64) int {
 	low, high := 0, len(v.segments)
 	for high-low > 1 {
 		if middle := (low + high) / 2; v.segments[middle].base <= offset {
@@ -216,7 +224,7 @@ func (v *view) containing(offset int64) *segment {
 			high = middle
 		}
 	}
-	return v.segments[low]
+	return low
 }
 
 // find returns the header and position of the batch that contains offset, or io.EOF if the segment ends before it.

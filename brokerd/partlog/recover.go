@@ -261,6 +261,9 @@ func (r *recovery) finish() error {
 	if !r.known {
 		l.savedPoint = 0
 	}
+	if err := r.segments[len(r.segments)-1].dropAborts(); err != nil { // the segment may have lost its end
+		return err
+	}
 	if err := l.install(&view{segments: r.segments, start: start, epochs: r.epochs.truncateStart(start)}, r.end); err != nil {
 		return err
 	}

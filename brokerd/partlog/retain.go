@@ -236,7 +236,7 @@ func (l *Log) saveSealed(v *view, pending *pendingSnapshot) error {
 // retention may next delete the batches from which it could be rebuilt.
 func (l *Log) saveSnapshot(p *pendingSnapshot) error {
 	durable := len(p.body) > snapshotHeadBytes
-	if err := writeSmallFile(l.opts.FS, snapshotName(l.dir, p.offset), snapshotMagic, p.body, durable); err != nil {
+	if err := writeSealed(l.opts.FS, snapshotName(l.dir, p.offset), p.sealed(), durable); err != nil {
 		return err
 	}
 	return l.pruneSnapshots()

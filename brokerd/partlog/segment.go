@@ -30,6 +30,10 @@ type segment struct {
 	newest, newestOffset atomic.Int64
 	// legacyTimes is true if newest comes from a version 1 time index and may be too low.
 	legacyTimes atomic.Bool
+	// transactional is true if a batch opens, continues or ends a transaction. It is valid like newest.
+	transactional atomic.Bool
+	// aborts is nil until Log.abortsOf has loaded it. The active segment's is always in memory.
+	aborts atomic.Pointer[abortIndex]
 
 	// builder extends the index on append. Log.writer guards it.
 	builder indexBuilder
@@ -38,7 +42,7 @@ type segment struct {
 	// synced is the size at the last fsync. Log.disk guards it.
 	synced int64
 
-	// loading is held while the index is loaded or rebuilt.
+	// loading is held while an index is loaded or rebuilt. Rebuilding aborts also acquires that of earlier segments.
 	loading gate
 	// onFile is nil until the index files have been verified.
 	onFile atomic.Pointer[indexFiles]
@@ -58,6 +62,7 @@ func newSegment(l *Log, base int64, create bool) *segment {
 	s.openedMs = l.opts.Now().UnixMilli()
 	if create {
 		s.setIndex(newIndexBuilder(base, l.opts.IndexIntervalBytes))
+		s.aborts.Store(noTransactions)
 	}
 	return s
 }
@@ -65,6 +70,7 @@ func newSegment(l *Log, base int64, create bool) *segment {
 // setIndex publishes the index that b has built.
 func (s *segment) setIndex(b indexBuilder) {
 	s.builder = b
+	s.transactional.Store(b.transactional)
 	s.newest.Store(b.newest)
 	s.newestOffset.Store(b.newestOffset)
 	s.index.Store(&index{entries: b.entries})
@@ -72,8 +78,11 @@ func (s *segment) setIndex(b indexBuilder) {
 
 // addToIndex adds a written batch to the index.
 func (s *segment) addToIndex(h recordbatch.Header, position int64) {
-	entries := len(s.builder.entries)
+	entries, transactional := len(s.builder.entries), s.builder.transactional
 	s.builder.add(h, position)
+	if s.builder.transactional != transactional {
+		s.transactional.Store(true)
+	}
 	s.newest.Store(s.builder.newest)
 	s.newestOffset.Store(s.builder.newestOffset)
 	if len(s.builder.entries) > entries {
@@ -134,13 +143,13 @@ func (s *segment) withFile(use func(File) error) error {
 
 // close closes the segment's files. Reads in progress can finish.
 func (s *segment) close() error {
-	return errors.Join(s.log.drop(), s.closeIndexFiles())
+	return errors.Join(s.log.drop(), s.closeIndexFiles(), s.closeAborts())
 }
 
 // remove closes the segment and deletes its files. If a crash leaves only the indexes, Open deletes them.
 func (s *segment) remove() error {
 	err := s.close()
-	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix} {
+	for _, suffix := range append([]string{logSuffix}, indexSuffixes...) {
 		err = errors.Join(err, removeFile(s.opts.FS, segmentFile(s.dir, s.base, suffix)))
 	}
 	return err

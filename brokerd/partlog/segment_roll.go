@@ -9,7 +9,7 @@ import (
 // rollFor returns the segment to write a batch to, and rolls if the active one is full. l.writer must be held.
 func (l *Log) rollFor(h recordbatch.Header) (*segment, error) {
 	active := l.view.Load().active()
-	if active.full(h, 0, l.opts.Now().UnixMilli()) {
+	if active.full(h, 0, l.opts.Now().UnixMilli()) || active.aborts.Load().count >= segmentAbortsMax {
 		var err error
 		if active, err = l.roll(); err != nil {
 			return nil, err

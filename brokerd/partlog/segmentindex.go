@@ -70,6 +70,7 @@ func (s *segment) indexes() (*index, *indexFiles, error) {
 		s.newest.Store(head.newest)
 		s.newestOffset.Store(head.newestOffset)
 		s.legacyTimes.Store(x.legacyTimes)
+		s.transactional.Store(x.transactional)
 		s.useFiles(len(x.entries))
 		return nil, s.onFile.Load(), nil
 	}
@@ -138,7 +139,7 @@ func (s *segment) loadIndex() error {
 		return s.closeIndexFiles()
 	}
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
-	b.entries, b.newest, b.newestOffset = x.entries, head.newest, head.newestOffset
+	b.entries, b.newest, b.newestOffset, b.transactional = x.entries, head.newest, head.newestOffset, x.transactional
 	if n := len(x.entries); n > 0 {
 		b.indexedAt = int64(x.entries[n-1].position)
 	}
@@ -146,16 +147,30 @@ func (s *segment) loadIndex() error {
 	return s.closeIndexFiles()
 }
 
-// saveIndex writes the index files. It frees the in-memory index unless keep is true. Log.disk must be held.
+// encodeIndex returns the content of the offset index and of the time index.
+func (s *segment) encodeIndex(x *index) (offsets, times []byte) {
+	head, version := indexHead{s.base, s.size.Load(), s.newest.Load(), s.newestOffset.Load()}, uint32(1)
+	if s.transactional.Load() {
+		version = indexTxnVersion
+	}
+	return sealVersion(indexMagic, version, x.encodeOffsets(head)), sealEnvelope(timeIndexMagic, x.encodeTimes(head))
+}
+
+// saveIndex writes the index files. It frees the in-memory indexes unless keep is true. Log.disk must be held.
+//
+// It does not sync them. If a crash damages one, its checksum fails and it is rebuilt.
 //
 // It publishes the files before it clears the in-memory index, so a concurrent reader always finds one of them.
 func (s *segment) saveIndex(keep bool) error {
 	x := s.index.Load()
-	if x == nil {
-		return nil
+	if err := s.saveAborts(keep); err != nil || x == nil {
+		return err
 	}
-	head := indexHead{s.base, s.size.Load(), s.newest.Load(), s.newestOffset.Load()}
-	if err := writeIndexFiles(s.opts.FS, s.dir, head, x); err != nil {
+	offsets, times := s.encodeIndex(x)
+	if err := writeSealed(s.opts.FS, segmentFile(s.dir, s.base, indexSuffix), offsets, false); err != nil {
+		return err
+	}
+	if err := writeSealed(s.opts.FS, segmentFile(s.dir, s.base, timeIndexSuffix), times, false); err != nil {
 		return err
 	}
 	if !keep {

@@ -17,49 +17,64 @@ const (
 	tmpSuffix         = ".tmp"
 )
 
-// envelopeVersion returns the current format version for a magic. Older versions can still be read.
-func envelopeVersion(magic string) uint32 {
-	if magic == timeIndexMagic {
+// newestVersion returns the newest format version for a magic. Older versions can still be read.
+func newestVersion(magic string) uint32 {
+	switch magic {
+	case timeIndexMagic:
 		return timeIndexVersion
+	case indexMagic:
+		return indexTxnVersion
+	case snapshotMagic:
+		return snapshotTxnVersion
 	}
 	return 1
 }
 
+// sealEnvelope returns a file of the newest version.
 func sealEnvelope(magic string, body []byte) []byte {
-	file, err := disk.Seal(magic, envelopeVersion(magic), body)
+	return sealVersion(magic, newestVersion(magic), body)
+}
+
+func sealVersion(magic string, version uint32, body []byte) []byte {
+	file, err := disk.Seal(magic, version, body)
 	if err != nil {
 		panic(err) // the magics are constants, and no body comes near 4 GiB
 	}
 	return file
 }
 
-// openEnvelope verifies a file and returns its body. It checks the version after the checksum, so that a flipped bit in
-// the version counts as damage and not as a newer format.
-func openEnvelope(magic string, file []byte) ([]byte, error) {
-	version, body, err := disk.Unseal(magic, file)
+// openEnvelope verifies a file and returns its version and body. It checks the version after the checksum, so that a
+// flipped bit in the version counts as damage and not as a newer format.
+func openEnvelope(magic string, file []byte) (version uint32, body []byte, err error) {
+	version, body, err = disk.Unseal(magic, file)
 	switch {
 	case errors.Is(err, disk.ErrWrongMagic):
-		return nil, fmt.Errorf("%w: %w", disk.ErrDamaged, err)
+		return 0, nil, fmt.Errorf("%w: %w", disk.ErrDamaged, err)
 	case err != nil:
-		return nil, err
-	case version == 0 || version > envelopeVersion(magic):
-		return nil, fmt.Errorf("%w: version %d, this build supports 1 to %d", ErrUnsupportedVersion, version, envelopeVersion(magic))
+		return 0, nil, err
+	case version == 0 || version > newestVersion(magic):
+		return 0, nil, fmt.Errorf("%w: version %d, this build supports 1 to %d", ErrUnsupportedVersion, version, newestVersion(magic))
 	}
-	return body, nil
+	return version, body, nil
 }
 
 // readSmallFile verifies a file and returns its body. Callers check for fs.ErrNotExist, ErrUnsupportedVersion and
 // disk.ErrDamaged. They rebuild a damaged file.
 func readSmallFile(fsys FS, name, magic string) ([]byte, error) {
+	_, body, err := readVersioned(fsys, name, magic)
+	return body, err
+}
+
+// readVersioned is like readSmallFile, and also returns the format version.
+func readVersioned(fsys FS, name, magic string) (version uint32, body []byte, err error) {
 	raw, err := readWhole(fsys, name)
 	if err != nil {
-		return nil, err
+		return 0, nil, err
 	}
-	body, err := openEnvelope(magic, raw)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+	if version, body, err = openEnvelope(magic, raw); err != nil {
+		return 0, nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return body, nil
+	return version, body, nil
 }
 
 func readWhole(fsys FS, name string) (raw []byte, err error) {
@@ -90,7 +105,12 @@ func readWhole(fsys FS, name string) (raw []byte, err error) {
 //
 // After ErrNoSpace the old file is unchanged.
 func writeSmallFile(fsys FS, name, magic string, body []byte, durable bool) error {
-	if err := writeTmp(fsys, name+tmpSuffix, sealEnvelope(magic, body), durable); err != nil {
+	return writeSealed(fsys, name, sealEnvelope(magic, body), durable)
+}
+
+// writeSealed is like writeSmallFile, for content that has its header already.
+func writeSealed(fsys FS, name string, raw []byte, durable bool) error {
+	if err := writeTmp(fsys, name+tmpSuffix, raw, durable); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	if err := fsys.Rename(name+tmpSuffix, name); err != nil {

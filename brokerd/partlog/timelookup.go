@@ -124,15 +124,7 @@ func (l *Log) newest(v *view, end int64) (int64, error) {
 }
 
 // from returns the segment that contains offset and all later ones.
-func (v *view) from(offset int64) []*segment {
-	first := v.containing(offset)
-	for i, s := range v.segments {
-		if s == first {
-			return v.segments[i:]
-		}
-	}
-	return nil
-}
+func (v *view) from(offset int64) []*segment { return v.segments[v.indexOf(offset):] }
 
 // visit calls visitor for each batch header from position on, until visitor returns false.
 func (s *segment) visit(position int64, visitor func(file File, h recordbatch.Header, position int64) (more bool, err error)) error {

@@ -107,7 +107,8 @@ func (s *segment) boundary(offset int64) (end, position int64, err error) {
 }
 
 // cut truncates the log to offset end, which is at position in the last kept segment. It also rebuilds the producer
-// state, so that the retry of a removed batch is not treated as a duplicate. l.disk and l.writer must be held.
+// state, so that the retry of a removed batch is not treated as a duplicate, and a removed marker reopens its
+// transaction. l.disk and l.writer must be held.
 func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 	if err := l.lowerCleanedOffset(end); err != nil {
 		return err
@@ -130,8 +131,7 @@ func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 		}
 		l.flushed.Store(end)
 	}
-	var err error
-	if l.producers, err = l.replay(kept, end); err != nil {
+	if err := l.loadProducers(l.view.Load(), end); err != nil {
 		return err
 	}
 	l.snapshotProducers(end)
@@ -192,7 +192,7 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 func (s *segment) cutTo(position int64) error {
 	s.loading.lock()
 	defer s.loading.unlock()
-	if err := s.closeIndexFiles(); err != nil {
+	if err := errors.Join(s.closeIndexFiles(), s.dropAborts()); err != nil {
 		return err
 	}
 	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
@@ -225,6 +225,7 @@ func (l *Log) startOver(v *view, offset int64) error {
 	}
 	empty := newSegment(l, offset, true)
 	l.producers, l.snapshot = newProducers(l.opts.MaxProducers), nil
+	l.publishUndecided()
 	l.publish(&view{segments: []*segment{empty}, start: offset}, offset)
 	if err := l.writeMeta(l.currentMeta(false), l.view.Load().epochs); err != nil {
 		return err

@@ -91,7 +91,7 @@ func TestSequencesWrapAtTheLargestInt32(t *testing.T) {
 	last := recordbatch.Header{ProducerID: 1, BaseSequence: math.MaxInt32 - 2, LastOffsetDelta: 2, RecordCount: 3}
 	ps.update(last, 0)
 	next := recordbatch.Header{ProducerID: 1, BaseSequence: 0, LastOffsetDelta: 4, RecordCount: 5, BaseOffset: 3}
-	if repeat, err := ps.check(next, OriginClient); err != nil || repeat != nil {
+	if repeat, err := ps.check(next, AppendOptions{}); err != nil || repeat != nil {
 		t.Fatalf("the sequence after the largest is 0: %v", err)
 	}
 }
@@ -101,19 +101,20 @@ func TestCoordinatorsSendNoSequences(t *testing.T) {
 	ps := newProducers(10)
 	ps.update(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 7}, 0)
 	commit := recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrTransactional}
-	if _, err := ps.check(commit, OriginCoordinator); err != nil {
+	verified := Verification{entry: ps.verificationEntry(TxnWrite{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1}, 0)}.Confirmed(0)
+	if _, err := ps.check(commit, AppendOptions{Origin: OriginCoordinator, Verification: verified}); err != nil {
 		t.Fatal(err)
 	}
 	ps.update(commit, 0)
-	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 8}, OriginClient); err != nil {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 8}, AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	marker := recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: -1, Attributes: recordbatch.AttrTransactional | recordbatch.AttrControl}
 	ps.update(marker, 0)
-	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: 8}, OriginClient); !errors.Is(err, ErrOutOfOrderSequence) {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: 8}, AppendOptions{}); !errors.Is(err, ErrOutOfOrderSequence) {
 		t.Fatal(err)
 	}
-	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrControl}, OriginCoordinator); !errors.Is(err, ErrInvalidProducerEpoch) {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrControl}, AppendOptions{Origin: OriginCoordinator}); !errors.Is(err, ErrInvalidProducerEpoch) {
 		t.Fatal(err)
 	}
 }
@@ -126,19 +127,19 @@ func TestSnapshotsReadBack(t *testing.T) {
 		}
 	}
 	raw := ps.encode(77)
-	again, err := decodeProducers(raw, 77, 100)
-	if err != nil || !slices.Equal(again.encode(77), raw) {
+	again, err := decodeProducers(*raw, 100)
+	if err != nil || !slices.Equal(again.encode(77).sealed(), raw.sealed()) {
 		t.Fatalf("it reads back otherwise: %v", err)
 	}
-	if _, err := decodeProducers(raw, 78, 100); !errors.Is(err, disk.ErrDamaged) {
+	if _, err := decodeProducers(pendingSnapshot{78, 1, raw.body}, 100); !errors.Is(err, disk.ErrDamaged) {
 		t.Fatal("it is of another offset")
 	}
-	for n := range raw {
-		if _, err := decodeProducers(raw[:n], 77, 100); !errors.Is(err, disk.ErrDamaged) {
-			t.Fatalf("%d of %d bytes: %v", n, len(raw), err)
+	for n := range raw.body {
+		if _, err := decodeProducers(pendingSnapshot{77, 1, raw.body[:n]}, 100); !errors.Is(err, disk.ErrDamaged) {
+			t.Fatalf("%d of %d bytes: %v", n, len(raw.body), err)
 		}
 	}
-	few, err := decodeProducers(raw, 77, 5)
+	few, err := decodeProducers(*raw, 5)
 	if err != nil || len(few.byID) > 5 {
 		t.Fatalf("%d producers, at most 5: %v", len(few.byID), err)
 	}
@@ -153,18 +154,18 @@ func TestSnapshotsReadBack(t *testing.T) {
 // TestEnvelopeNoticesEveryFlippedBit goes through all bits of a small file.
 func TestEnvelopeNoticesEveryFlippedBit(t *testing.T) {
 	file := sealEnvelope("SKXX", []byte("the body"))
-	if body, err := openEnvelope("SKXX", file); err != nil || string(body) != "the body" {
+	if _, body, err := openEnvelope("SKXX", file); err != nil || string(body) != "the body" {
 		t.Fatal(err)
 	}
 	for bit := range len(file) * 8 {
 		file[bit/8] ^= 1 << (bit % 8)
-		if _, err := openEnvelope("SKXX", file); !errors.Is(err, disk.ErrDamaged) {
+		if _, _, err := openEnvelope("SKXX", file); !errors.Is(err, disk.ErrDamaged) {
 			t.Fatalf("bit %d: %v", bit, err)
 		}
 		file[bit/8] ^= 1 << (bit % 8)
 	}
 	for n := range file {
-		if _, err := openEnvelope("SKXX", file[:n]); !errors.Is(err, disk.ErrDamaged) {
+		if _, _, err := openEnvelope("SKXX", file[:n]); !errors.Is(err, disk.ErrDamaged) {
 			t.Fatalf("%d bytes: %v", n, err)
 		}
 	}

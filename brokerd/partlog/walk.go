@@ -85,6 +85,22 @@ func (w *walker) checkCRC(h recordbatch.Header) error {
 	return nil
 }
 
+// marker returns the marker in the next batch, which has header h, or nil. It verifies the checksum of a marker, because
+// one bit distinguishes a commit from an abort.
+func (w *walker) marker(h recordbatch.Header) (*recordbatch.Marker, error) {
+	if !h.IsMarker() {
+		return nil, nil
+	}
+	if h.Size() > int64(len(w.window)) {
+		return nil, fmt.Errorf("%w: a marker of %d bytes", ErrCorruptBatch, h.Size())
+	}
+	batch, err := w.bytes(w.position, int(h.Size()))
+	if err != nil {
+		return nil, err
+	}
+	return markerOf(h, batch), checkCRC(h, batch)
+}
+
 // bytes returns n bytes at position. n must not exceed the window size.
 func (w *walker) bytes(position int64, n int) ([]byte, error) {
 	if position < w.at || position+int64(n) > w.at+int64(w.held) {

@@ -28,6 +28,9 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 	size := len(records)
 	a, err := p.append(records, o)
 	m.counters.appended(size, err)
+	if a.lostMarker {
+		m.reportLostMarker(p, records)
+	}
 	return a, err
 }
 
@@ -41,16 +44,18 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	if err != nil {
 		return Appended{}, err
 	}
-	if err := p.validate(records, ac); err != nil {
+	h, err := p.validate(records, ac)
+	if err != nil {
 		return Appended{}, err
 	}
-	return p.write(records, o)
+	return p.write(records, h.IsTransactional(), o)
 }
 
 // appendContext is the partition state that validation needs. It is copied so that validation can run without mu.
 type appendContext struct {
 	settings topicconfig.Settings
 	now      time.Time
+	origin   partlog.Origin
 }
 
 // prepareAppend rejects an append that cannot succeed, before any time is spent on validating it.
@@ -61,7 +66,7 @@ func (p *Partition) prepareAppend(o AppendOptions) (appendContext, error) {
 	if err := p.checkAppend(o, v); err != nil {
 		return appendContext{}, err
 	}
-	return appendContext{settings: p.settings, now: v.now}, nil
+	return appendContext{settings: p.settings, now: v.now, origin: o.Origin}, nil
 }
 
 // checkAppend checks the leadership, the free space and, for acks=all, min.insync.replicas. mu must be held.
@@ -80,11 +85,14 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 
 // validate checks the batch, as Kafka's LogValidator does. It also corrects the maximum timestamp in the header,
 // because retention depends on it and some clients leave it unset.
-func (p *Partition) validate(records []byte, ac appendContext) error {
+func (p *Partition) validate(records []byte, ac appendContext) (recordbatch.Header, error) {
 	s := ac.settings
-	h, err := recordbatch.Validate(records, recordbatch.Limits{MaxBytes: max(1, int(s.MaxMessageBytes))}) // 0 would mean no limit
+	h, err := recordbatch.Validate(records, recordbatch.Limits{
+		MaxBytes:        max(1, int(s.MaxMessageBytes)), // 0 would mean no limit
+		FromCoordinator: ac.origin == partlog.OriginCoordinator,
+	})
 	if err != nil {
-		return fmt.Errorf("append to %s: %w", p.name(), err)
+		return h, fmt.Errorf("append to %s: %w", p.name(), err)
 	}
 	newest, err := recordbatch.CheckRecords(records, h, recordbatch.Rules{
 		KeysRequired: s.Compact, LogAppendTime: s.LogAppendTime,
@@ -92,12 +100,12 @@ func (p *Partition) validate(records []byte, ac appendContext) error {
 		MaxPlainBytes: cmp.Or(p.plainBytesMax, plainBytesMax),
 	})
 	if err != nil {
-		return fmt.Errorf("append to %s: %w", p.name(), err)
+		return h, fmt.Errorf("append to %s: %w", p.name(), err)
 	}
 	if newest != h.MaxTimestamp && !s.LogAppendTime {
 		recordbatch.SetMaxTimestamp(records, newest)
 	}
-	return nil
+	return h, nil
 }
 
 // boundMs converts a limit to milliseconds. A negative limit means unlimited.
@@ -110,7 +118,7 @@ func boundMs(bound time.Duration) int64 {
 
 // write checks the leadership again and appends, both under mu. The role may have changed during validation, and only
 // the current leader may append (I14).
-func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
+func (p *Partition) write(records []byte, transactional bool, o AppendOptions) (Appended, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v := p.view()
@@ -122,8 +130,18 @@ func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 		stamp = v.now.UnixMilli()
 	}
 	began := p.dir.pending().Begin()
-	info, err := p.log.Append(records, p.leaderEpoch, partlog.AppendOptions{LogAppendTimeMs: stamp, ChecksumVerified: true})
+	info, err := p.log.Append(records, p.leaderEpoch, partlog.AppendOptions{
+		LogAppendTimeMs: stamp, ChecksumVerified: true, Origin: o.Origin, Verification: o.Verification,
+	})
 	p.dir.pending().End(began)
+	if transactional && err == nil {
+		p.listTransacting()
+	}
+	return p.written(info, len(records), stamp, err)
+}
+
+// written handles the result of a leader's write of size bytes. mu must be held.
+func (p *Partition) written(info partlog.AppendInfo, size int, stamp int64, err error) (Appended, error) {
 	if err != nil {
 		if errors.Is(err, partlog.ErrStorage) {
 			err = fmt.Errorf("%w: %w", ErrStorage, err)
@@ -131,11 +149,12 @@ func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 		}
 		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), p.dir.noteFull(err))
 	}
-	p.dir.spend(len(records))
+	p.dir.spend(size)
 	p.logEndAdvanced()
 	return Appended{
 		ID: p.id, LeaderEpoch: p.leaderEpoch, BaseOffset: info.BaseOffset, LastOffset: info.LastOffset,
 		LogAppendTimeMs: stamp, LogStartOffset: info.LogStartOffset, Durable: p.durable(),
+		Duplicate: info.Duplicate, lostMarker: info.LostMarker,
 	}, nil
 }
 

@@ -235,7 +235,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	}
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.newView, p.directoryOnline, p.dir = m.newView, m.directoryOnline, d
-	p.isolated = m.isolated
+	p.isolated, p.transacting = m.isolated, &m.transacting
 	p.plainBytesMax, p.requestFlush = m.cfg.PlainBytesMax, d.committer.add
 	p.settings, p.retained = s, limitsOf(s)
 	p.tails = tailStore{fs: cmp.Or[partlog.FS](opts.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails}

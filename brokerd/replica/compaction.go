@@ -119,10 +119,10 @@ func (m *Manager) dirtiest(skipped map[*Partition]bool) (*Partition, partlog.Cle
 }
 
 // cleanPolicy returns the rules for compacting the log now, or false if it must not be compacted. Compaction stops at
-// the high watermark, because later records may still be truncated.
+// the last stable offset, because later records may still be truncated or aborted.
 func (p *Partition) cleanPolicy(img *fsm.Image) (topicconfig.Settings, partlog.CleanPolicy, bool) {
 	p.mu.Lock()
-	s, high := p.settings, p.highWatermark()
+	s, stable := p.settings, p.lastStableOffset()
 	ready := p.failed == nil && !p.uncleanable && (p.leader != nil || p.follower != nil)
 	p.mu.Unlock()
 	registered, known := img.Partition(p.id)
@@ -131,9 +131,9 @@ func (p *Partition) cleanPolicy(img *fsm.Image) (topicconfig.Settings, partlog.C
 	}
 	limit := cmp.Or(p.plainBytesMax, plainBytesMax)
 	return s, partlog.CleanPolicy{
-		UpTo: high, MinLag: s.CompactionLagMin, AheadMax: s.TimestampAfterMax, TombstoneAge: s.DeleteRetention,
+		UpTo: stable, MinLag: s.CompactionLagMin, AheadMax: s.TimestampAfterMax, TombstoneAge: s.DeleteRetention,
 		// An out-of-sync replica may have a key but not its tombstone. If the tombstone were removed, the key would
-		// reappear when that replica becomes the leader.
+		// reappear when that replica becomes the leader. Likewise, it may have a transaction but not its marker.
 		KeepTombstones: s.DeleteRetention < 0 || len(registered.ISR) < len(registered.Replicas),
 		Keys:           recordbatch.Keys(limit), Filter: recordbatch.Filters(limit),
 	}, true

@@ -109,7 +109,7 @@ func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waiters.wake(logChanged) // the fetch response carries the new start offset to the followers
+	p.logStartAdvanced()
 	return moved, nil
 }
 

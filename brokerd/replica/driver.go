@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -73,6 +74,16 @@ func (d *PartitionDriver) Append(records []byte, o AppendOptions) (Appended, err
 	return d.p.append(records, o)
 }
 
+// BeginVerification is Manager.BeginVerification for this partition.
+func (d *PartitionDriver) BeginVerification(w partlog.TxnWrite) (partlog.Verification, error) {
+	return d.p.beginVerification(w)
+}
+
+// AppendMarker is Manager.AppendMarker for this partition.
+func (d *PartitionDriver) AppendMarker(marker recordbatch.Marker, o MarkerOptions) (Appended, error) {
+	return d.p.appendMarker(marker, o)
+}
+
 // FlushQueued reports whether the partition has asked its directory's committer for a flush.
 func (d *PartitionDriver) FlushQueued() bool {
 	d.p.mu.Lock()
@@ -94,6 +105,12 @@ func (d *PartitionDriver) Read(f FetchPartition, replicaID int32, epoch int64, f
 		return res, nil
 	}
 	return res, &ISRProposal{*ip}
+}
+
+// ReadCommitted is one pass of a read_committed consumer's Manager.Fetch over this partition.
+func (d *PartitionDriver) ReadCommitted(f FetchPartition) FetchResult {
+	res, _ := d.p.read(f, reader{replicaID: ConsumerReplicaID, committed: true}, readLimit{bytes: f.MaxBytes, atLeastOne: true})
+	return res
 }
 
 // Position returns the follower's next fetch position in a leader epoch. It fails while a durable partition waits for
@@ -181,8 +198,8 @@ type DriverState struct {
 	ISR, MaximalISR []int32
 	// EnoughInSync is true on a leader whose ISR has at least min.insync.replicas members.
 	EnoughInSync bool
-	// Start, High and End are log start, high watermark and log end.
-	Start, High, End int64
+	// Start, Stable, High and End are log start, last stable offset, high watermark and log end.
+	Start, Stable, High, End int64
 	// Followers is the leader's record of each follower.
 	Followers map[int32]FollowerState
 }
@@ -202,7 +219,7 @@ func (d *PartitionDriver) State() DriverState {
 	st := DriverState{
 		Leader: d.p.leader != nil, Follower: d.p.follower != nil, LeaderID: d.p.leaderID,
 		LeaderEpoch: d.p.leaderEpoch, PartitionEpoch: d.p.partitionEpoch,
-		Start: d.p.log.StartOffset(), High: d.p.highWatermark(), End: d.p.log.EndOffset(),
+		Start: d.p.log.StartOffset(), Stable: d.p.lastStableOffset(), High: d.p.highWatermark(), End: d.p.log.EndOffset(),
 	}
 	if l := d.p.leader; l != nil {
 		st.ISR, st.MaximalISR = slices.Clone(l.isr.committed), slices.Clone(l.isr.maximal())

@@ -16,6 +16,10 @@ type Buffers interface {
 	Release()
 }
 
+// abortedTxnBytes is what an element of FetchResult.Aborted counts against Buffers. It covers the element, its copy in
+// the response and its encoding.
+const abortedTxnBytes = 64
+
 // heapBuffers allocates without a limit.
 type heapBuffers struct{}
 
@@ -96,6 +100,7 @@ func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, re
 // readAll reads every partition once. first is true for the first pass of a request.
 func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first && m.knowsBrokerEpoch(req)}
+	caller.committed = req.ReadCommitted && !caller.isFollower()
 	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
 	total, refused, short := 0, 0, false
 	limit := readLimit{bytes: req.MaxBytes, atLeastOne: true, buffer: func(least, most int) []byte {
@@ -109,6 +114,10 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 		res := m.readOne(f, caller, limit)
 		total += len(res.Records)
 		limit.bytes, limit.atLeastOne = req.MaxBytes-total, total == 0
+		// The size of the list is known only after the read. If it does not fit, it is the last one of the response.
+		if n := len(res.Aborted) * abortedTxnBytes; n > 0 && req.Buffers.Get(n, n) == nil {
+			short = true
+		}
 		if short {
 			// Later partitions get nothing. Their small batches might fit every time and starve this partition.
 			limit = readLimit{}

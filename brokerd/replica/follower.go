@@ -133,9 +133,10 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	if invariants.Enabled {
 		p.assertOffsets()
 	}
-	start := min(c.logStart, p.follower.high)
+	high = p.follower.high
 	p.mu.Unlock()
-	return truncation{}, errors.Join(p.followStart(start), full)
+	p.log.ForgetReplicated(high)
+	return truncation{}, errors.Join(p.followStart(min(c.logStart, high)), full)
 }
 
 // startsInsideBatch returns the base offset of the first fetched batch, if the log must restart there because it ends

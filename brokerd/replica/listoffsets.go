@@ -27,7 +27,7 @@ func (m *Manager) EpochEnd(id fsm.PartitionID, currentLeaderEpoch, epoch int32) 
 
 // listOffset implements ListOffset. The lookup may read from disk, so it runs without mu.
 func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
-	high, err := p.checkListOffset(q)
+	limit, err := p.checkListOffset(q)
 	if err != nil {
 		return ListOffsetResult{}, err
 	}
@@ -35,17 +35,17 @@ func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
 	case TimestampEarliest:
 		return p.offsetResult(p.log.StartOffset()), nil
 	case TimestampLatest:
-		return p.offsetResult(high), nil
+		return p.offsetResult(limit), nil
 	case TimestampMax:
-		return p.lookupResult(high)(p.log.MaxTimestampOffset())
+		return p.lookupResult(limit)(p.log.MaxTimestampOffset())
 	default:
-		return p.lookupResult(high)(p.log.OffsetForTimestamp(q.Timestamp))
+		return p.lookupResult(limit)(p.log.OffsetForTimestamp(q.Timestamp))
 	}
 }
 
-// checkListOffset checks the leadership and returns the high watermark. A new leader's high watermark can be lower than
-// the old leader's was. Until it has caught up, the query fails, so that clients never see the latest offset decrease
-// (KIP-207).
+// checkListOffset checks the leadership and returns the high watermark, or the last stable offset for read_committed. A
+// new leader's high watermark can be lower than the old leader's was. Until it has caught up, the query fails, so that
+// clients never see the latest offset decrease (KIP-207).
 func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,6 +54,9 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	}
 	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.epochStart {
 		return 0, fmt.Errorf("%s: high watermark %d is below the leader epoch's start offset %d: %w", p.name(), p.leader.high, p.leader.epochStart, ErrOffsetNotAvailable)
+	}
+	if q.ReadCommitted {
+		return p.lastStableOffset(), nil
 	}
 	return p.leader.high, nil
 }
@@ -67,14 +70,14 @@ func (p *Partition) offsetResult(offset int64) ListOffsetResult {
 	return res
 }
 
-// lookupResult returns a function that converts the result of a lookup by timestamp. Records at or above the high
-// watermark are treated as not found.
-func (p *Partition) lookupResult(high int64) func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
+// lookupResult returns a function that converts the result of a lookup by timestamp. Records at or above limit are
+// treated as not found.
+func (p *Partition) lookupResult(limit int64) func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 	return func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 		if err != nil {
 			return ListOffsetResult{}, p.readFailed(p.log.StartOffset(), fmt.Errorf("look up timestamp in %s: %w: %w", p.name(), ErrStorage, err))
 		}
-		if !found || offset >= high {
+		if !found || offset >= limit {
 			return ListOffsetResult{Offset: -1, Timestamp: -1, LeaderEpoch: noEpoch}, nil
 		}
 		return ListOffsetResult{Offset: offset, Timestamp: timestamp, LeaderEpoch: epoch}, nil

@@ -150,6 +150,8 @@ type Manager struct {
 	proposer  *proposer
 	counters  counters
 	contacts  contacts
+	// transacting has the led partitions that may have open transactions as its keys.
+	transacting sync.Map
 	// sending and receiving throttle replication as leader and as follower.
 	sending, receiving throttle
 	// broken queues failed directories for watchDirectories, which forwards them to failures once their replicas are

@@ -44,6 +44,8 @@ type Partition struct {
 	// plainBytesMax is Config.PlainBytesMax.
 	plainBytesMax int
 	tails         tailStore
+	// transacting is Manager.transacting. It is nil under a PartitionDriver.
+	transacting *sync.Map
 
 	// roleLock serializes role changes, a follower's writes and DeleteRecords. Receive from it to lock, and send to
 	// unlock. Unlike mu, it may be held during an fsync, and it is acquired before mu. The leader's appends need only
@@ -76,6 +78,8 @@ type Partition struct {
 	lostTo int64
 	// uncleanable is true if compaction found corrupt data. The cleaner skips the log until the broker restarts.
 	uncleanable bool
+	// listed is true while the partition is in transacting.
+	listed bool
 	// failed is the error for requests after the log failed, the role was rejected or the partition was closed.
 	failed error
 }
@@ -90,6 +94,7 @@ func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64
 	if high > log.EndOffset() {
 		p.lostTo = high
 	}
+	log.ForgetReplicated(p.high)
 	p.roleLock <- struct{}{}
 	return p
 }
@@ -157,6 +162,9 @@ func (p *Partition) becomeLeader(r registration) error {
 	p.failed = nil
 	p.failure.Store(nil)
 	p.leader = newLeader(r.self, r.LeaderEpoch, r.committed(), end, p.high, p.view().now)
+	if open, _ := p.log.OpenTransactions(); open > 0 {
+		p.listTransacting()
+	}
 	p.scheduleFlush()
 	p.advance()
 	p.waiters.wakeAll()
@@ -224,6 +232,7 @@ func (p *Partition) resetEpochs() {
 func (p *Partition) stopRole() {
 	p.high = p.highWatermark()
 	p.leader, p.follower = nil, nil
+	p.unlistTransacting()
 }
 
 // updateRegistration applies a change within the same leader epoch, such as a new ISR. A smaller ISR may let the high

@@ -14,6 +14,8 @@ type reader struct {
 	// firstPass is true when the request has just arrived. Only then is a follower's position recorded, because the
 	// follower may have died while its request waited.
 	firstPass bool
+	// committed is true for a consumer with read_committed.
+	committed bool
 }
 
 func (r reader) isFollower() bool { return r.replicaID != ConsumerReplicaID }
@@ -39,19 +41,21 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 	}
 	info, err := p.log.ReadWith(partlog.ReadRequest{
 		Offset: f.Offset, MaxBytes: min(f.MaxBytes, limit.bytes), UpTo: upTo, MinOneBatch: limit.atLeastOne, Buffer: limit.buffer,
-		SkipEmpty: !caller.isFollower(), // a follower's log must not have gaps
+		SkipEmpty:   !caller.isFollower(), // a follower's log must not have gaps
+		ListAborted: caller.committed,
 	})
 	if err == nil && info.Records != nil {
-		res.Records = info.Records
+		res.Records, res.Aborted = info.Records, info.Aborted
 	}
 	if err := p.endRead(err, f.Offset, res.LeaderEpoch); err != nil {
-		res.Err, res.Records = err, []byte{}
+		res.Err, res.Records, res.Aborted = err, []byte{}, nil
 	}
 	return res, proposal
 }
 
 // beginRead validates the request, records a follower's position and fills in the offsets of res. It returns the offset
-// at which the read must stop: the high watermark for consumers, and the log end offset for followers.
+// at which the read must stop: the high watermark or the last stable offset for consumers, and the log end offset for
+// followers.
 //
 // The divergence check must come first. A diverged follower has other records at the same offsets, so its position must
 // not raise the high watermark.
@@ -76,6 +80,9 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	if start := p.log.StartOffset(); f.Offset < start || f.Offset > end {
 		return nil, 0, fmt.Errorf("%s: requested offset %d, valid range is %d to %d: %w", p.name(), f.Offset, start, end, ErrOffsetOutOfRange)
 	}
+	if caller.committed {
+		return nil, res.LastStableOffset, nil
+	}
 	if !caller.isFollower() {
 		return nil, p.leader.high, nil
 	}
@@ -89,10 +96,11 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	return proposal, end, nil
 }
 
-// describe fills in the partition's offsets. Transactions are not supported, so the last stable offset equals the high
-// watermark. mu must be held.
+// describe fills in the partition's offsets. It reads the start offset first, because retention can raise it at any
+// time, and it must not pass the last stable offset. mu must be held.
 func (p *Partition) describe(res *FetchResult) {
-	res.HighWatermark, res.LastStableOffset, res.LogStartOffset = p.leader.high, p.leader.high, p.log.StartOffset()
+	res.LogStartOffset = p.log.StartOffset()
+	res.HighWatermark, res.LastStableOffset = p.leader.high, p.lastStableOffset()
 }
 
 // divergence returns where the caller must truncate, or nil if its log is a prefix of the leader's (KIP-595). The logs

@@ -3,6 +3,7 @@ package replica
 import (
 	"time"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -24,6 +25,18 @@ type AppendOptions struct {
 	LeaderEpoch int32
 	// Urgent allows the append to use part of the reserved space on a nearly full disk.
 	Urgent bool
+	// Origin is partlog.OriginCoordinator for a producer's offsets, which have no sequence number.
+	Origin partlog.Origin
+	// Verification is needed if the batch opens a transaction; see Manager.BeginVerification.
+	Verification partlog.Verification
+}
+
+// MarkerOptions are the options of Manager.AppendMarker.
+type MarkerOptions struct {
+	// LeaderEpoch is the leader epoch that the sender expects. Only an operator may pass -1 to skip the check: a new
+	// leader does not recognize the late markers that were sent to an earlier one.
+	LeaderEpoch int32
+	partlog.MarkerSource
 }
 
 // Appended is the result of an append.
@@ -39,6 +52,10 @@ type Appended struct {
 	LogStartOffset  int64
 	// Durable is true if the records must be on disk before they are acknowledged; see Manager.AwaitFlushed.
 	Durable bool
+	// Duplicate is true if the log already had the batch or the marker. The original may not be replicated yet.
+	Duplicate bool
+	// lostMarker is partlog.AppendInfo.LostMarker.
+	lostMarker bool
 }
 
 // FetchRequest is the fetch of a consumer or a follower.
@@ -51,7 +68,7 @@ type FetchRequest struct {
 	MaxWait time.Duration
 	// MinBytes and MaxBytes bound all partitions together. The first record batch is returned even if it is larger.
 	MinBytes, MaxBytes int
-	// ReadCommitted reads up to the last stable offset.
+	// ReadCommitted makes a consumer read up to the last stable offset, and fills FetchResult.Aborted.
 	ReadCommitted bool
 	// Partitions are read in this order until MaxBytes is reached.
 	Partitions []FetchPartition
@@ -86,6 +103,8 @@ type FetchResult struct {
 	HighWatermark, LastStableOffset, LogStartOffset int64
 	// Records holds whole record batches and is never nil. It is valid until the caller releases FetchRequest.Buffers.
 	Records []byte
+	// Aborted lists the aborted transactions that overlap Records, sorted by first offset.
+	Aborted []partlog.AbortedTxn
 	// Diverging is set if the caller's log diverges from the leader's. Records is then empty.
 	Diverging *EpochEnd
 	// LeaderID and LeaderEpoch identify the current leader, or are -1 if unknown.
@@ -114,7 +133,7 @@ type ListOffsetQuery struct {
 	CurrentLeaderEpoch int32
 	// Timestamp is in Unix milliseconds, or one of the Timestamp constants.
 	Timestamp int64
-	// ReadCommitted makes TimestampLatest return the last stable offset.
+	// ReadCommitted ends the log at the last stable offset instead of the high watermark.
 	ReadCommitted bool
 }
 

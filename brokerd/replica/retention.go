@@ -87,7 +87,7 @@ func (p *Partition) retain(now time.Time, trusted bool) error {
 	}
 	if p.log.StartOffset() != start {
 		p.mu.Lock()
-		p.waiters.wake(logChanged) // the fetch response carries the new start offset to the followers
+		p.logStartAdvanced()
 		p.mu.Unlock()
 	}
 	return nil

@@ -12,6 +12,7 @@ type counters struct {
 	isrExpands, isrShrinks, fetchFail atomic.Int64
 	flushes, flushNanos               atomic.Int64
 	cleanings, bytesCleaned           atomic.Int64
+	lostMarkers                       atomic.Int64
 }
 
 func (c *counters) appended(bytes int, err error) {
@@ -60,6 +61,12 @@ type Stats struct {
 	Uncleanable             int
 	// GivenUp is the number of tails in stray/ that may hold acknowledged records.
 	GivenUp int
+	// OpenTransactions counts a transaction once for each led partition in which it is open. OldestTransaction is the
+	// age of the oldest one, or 0.
+	OpenTransactions  int
+	OldestTransaction time.Duration
+	// LostMarkers counts the transactions that a producer's next epoch found still open.
+	LostMarkers int64
 }
 
 // Stats returns the current values. It briefly locks every partition.
@@ -70,7 +77,11 @@ func (m *Manager) Stats() Stats {
 		AppendErrors: c.appendErrors.Load(), Truncations: c.truncations.Load(), FetchErrors: c.fetchFail.Load(),
 		ISRExpands: c.isrExpands.Load(), ISRShrinks: c.isrShrinks.Load(),
 		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(), Isolated: m.contacts.isolated.Load(),
-		Flushes: c.flushes.Load(), FlushTime: time.Duration(c.flushNanos.Load()),
+		Flushes: c.flushes.Load(), FlushTime: time.Duration(c.flushNanos.Load()), LostMarkers: c.lostMarkers.Load(),
+	}
+	for _, open := range m.OpenTransactions() {
+		s.OpenTransactions += open.Count
+		s.OldestTransaction = max(s.OldestTransaction, time.Since(open.Oldest.Started))
 	}
 	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.unopenedIDs())
 	for _, f := range m.FetchFailures() {

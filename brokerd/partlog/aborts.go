@@ -1,0 +1,214 @@
+package partlog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
+)
+
+// segmentAbortsMax is the number of aborted transactions at which a segment is sealed. It keeps the index of the active
+// segment at about 2 MiB. Without it, tiny transactions could make that index a fifth of the segment's size.
+const segmentAbortsMax = 1 << 16
+
+// AbortedTxn is an element of a fetch response's list of aborted transactions. The client skips the producer's batches
+// from FirstOffset up to its next abort marker.
+type AbortedTxn struct{ ProducerID, FirstOffset int64 }
+
+// abortEntry describes an abort marker that ended a transaction.
+type abortEntry struct {
+	AbortedTxn
+	markerOffset int64
+	// undecided is the lowest offset that a transaction with a later marker can have.
+	undecided int64
+}
+
+// abortIndex lists the aborted transactions whose markers are in one segment, like Kafka's TransactionIndex. It is
+// immutable once published, and may share its array with a longer one.
+type abortIndex struct {
+	// entries is sorted by marker offset. For a sealed segment they move to file, so that memory does not grow with the
+	// retained data.
+	entries []abortEntry
+	file    *handle
+	count   int
+	// oldestOpen is the first offset of the oldest transaction that is open at the end of the segment, or noneOpen.
+	// Compaction can leave it too low, which only makes a search longer.
+	oldestOpen int64
+}
+
+// noTransactions is the index of every segment without transactional batches. Such a segment has no file for it, and
+// says nothing about the transactions that are open around it.
+var noTransactions = &abortIndex{oldestOpen: NoOffset}
+
+func newAbortIndex(entries []abortEntry, oldestOpen int64) *abortIndex {
+	return &abortIndex{entries: entries, count: len(entries), oldestOpen: oldestOpen}
+}
+
+// scan calls visit for the entries with a marker at or after offset, until visit returns false.
+func (x *abortIndex) scan(offset int64, visit func(abortEntry) bool) error {
+	if x.file != nil {
+		return x.scanFile(offset, visit)
+	}
+	i, _ := slices.BinarySearchFunc(x.entries, offset, func(e abortEntry, offset int64) int { return cmp.Compare(e.markerOffset, offset) })
+	for ; i < len(x.entries) && visit(x.entries[i]); i++ {
+	}
+	return nil
+}
+
+// abortedBetween returns the aborted transactions that overlap the offsets from from to to, which are in one segment.
+// They are sorted by marker offset.
+//
+// A marker can be in any later segment. The search ends at the first place where no transaction that began before to
+// is still open.
+func (l *Log) abortedBetween(v *view, from, to int64) ([]abortEntry, error) {
+	var found []abortEntry
+	for i := v.indexOf(from); i < len(v.segments); i++ {
+		x, err := l.abortsOf(v, i)
+		if err != nil {
+			return nil, err
+		}
+		complete := false
+		err = x.scan(from, func(e abortEntry) bool {
+			if e.FirstOffset < to {
+				found = append(found, e)
+			}
+			complete = e.undecided >= to
+			return !complete
+		})
+		if err != nil || complete || x.oldestOpen >= to {
+			return found, err
+		}
+	}
+	return found, nil
+}
+
+// listAborted returns the list for a read_committed reader of the given batches, sorted by first offset. The list is
+// empty if no batch is transactional, so a log without transactions never searches.
+func (l *Log) listAborted(v *view, info ReadInfo) ([]AbortedTxn, error) {
+	transactional := false
+	for rest := info.Records; len(rest) > 0 && !transactional; {
+		h, err := parseHeader(rest)
+		if err != nil {
+			return nil, err
+		}
+		transactional, rest = inTransaction(h), rest[h.Size():]
+	}
+	if !transactional {
+		return nil, nil
+	}
+	entries, err := l.abortedBetween(v, info.FirstOffset, info.NextOffset)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]AbortedTxn, len(entries))
+	for i, e := range entries {
+		list[i] = e.AbortedTxn
+	}
+	slices.SortFunc(list, func(a, b AbortedTxn) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	return list, nil
+}
+
+// abortsOf returns the index of segment number i. On first use it verifies the file, and rebuilds the index if the file
+// is missing, stale or damaged. The offset index says whether the segment needs the file, so a lost one is never taken
+// for "no aborts".
+func (l *Log) abortsOf(v *view, i int) (*abortIndex, error) {
+	s := v.segments[i]
+	if x := s.aborts.Load(); x != nil {
+		return x, nil
+	}
+	generation := l.generation.Load()
+	if _, _, err := s.indexes(); err != nil {
+		return nil, err
+	}
+	s.loading.lock()
+	defer s.loading.unlock()
+	if x := s.aborts.Load(); x != nil {
+		return x, nil
+	}
+	x := noTransactions
+	if s.transactional.Load() {
+		var err error
+		if x, err = s.readAborts(); err == nil && s != v.active() {
+			x = s.onAbortsFile(x)
+		}
+		if err != nil {
+			if x, err = l.rebuildAborts(v, i); err != nil {
+				return nil, fmt.Errorf("rebuild the aborted transactions of segment %d: %w", s.base, err)
+			}
+		}
+	}
+	if l.generation.Load() != generation {
+		return nil, errLogChanged // the replay may have read a replaced segment
+	}
+	s.aborts.Store(x)
+	return x, nil
+}
+
+// rebuildAborts replays segment number i, and as much of the earlier ones as it needs. It fails at a corrupt batch,
+// because a guess could show aborted records.
+//
+// The replay needs no producer snapshot. It starts at the oldest transaction that was open before the segment, and so
+// sees the first batch of every transaction that the segment ends.
+func (l *Log) rebuildAborts(v *view, i int) (*abortIndex, error) {
+	target := v.segments[i]
+	from, first := target.base, min(v.indexOf(v.start), i)
+	for k := i - 1; k >= first; k-- {
+		before, err := l.abortsOf(v, k)
+		if err != nil {
+			return nil, err
+		}
+		if before != noTransactions {
+			from = min(from, before.oldestOpen)
+			break
+		}
+	}
+	var txns transactions
+	var entries []abortEntry
+	for k := max(first, v.indexOf(from)); k <= i; k++ {
+		s := v.segments[k]
+		if s.aborts.Load() == noTransactions {
+			continue
+		}
+		reached, err := s.replay(from, math.MaxInt64, func(h recordbatch.Header, marker *recordbatch.Marker) {
+			if !inTransaction(h) {
+				return
+			}
+			if entry, aborted := txns.apply(h, marker, 0); aborted && s == target {
+				entries = append(entries, entry)
+			}
+		})
+		if err == nil && s != v.active() && reached != v.segments[k+1].base {
+			err = fmt.Errorf("%w: segment %d ends at offset %d, expected %d", ErrCorruptBatch, s.base, reached, v.segments[k+1].base)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return newAbortIndex(entries, txns.oldestOpen()), nil
+}
+
+// closeAborts closes the file of the index, if it is open.
+func (s *segment) closeAborts() error {
+	if x := s.aborts.Load(); x != nil && x.file != nil {
+		return x.file.drop()
+	}
+	return nil
+}
+
+// dropAborts forgets the index and durably deletes its file, before the segment is shortened. The file is checked only
+// against the segment's size, which could come back with a commit in the place of an abort.
+func (s *segment) dropAborts() error {
+	closed := s.closeAborts()
+	s.aborts.Store(nil)
+	err := s.opts.FS.Remove(segmentFile(s.dir, s.base, abortedSuffix))
+	if isNotExist(err) {
+		return closed
+	}
+	if err == nil {
+		err = s.opts.FS.SyncDir(s.dir)
+	}
+	return errors.Join(closed, err)
+}
