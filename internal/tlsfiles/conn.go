@@ -106,9 +106,9 @@ func (s *Store) ClientConfig(host string, protocols ...string) *tls.Config {
 }
 
 func (s *Store) verifyServer(chain []*x509.Certificate, host string) error {
-	_, err := s.current.Load().verify(chain, x509.ExtKeyUsageServerAuth)
+	chains, err := s.current.Load().verify(chain, x509.ExtKeyUsageServerAuth)
 	if err == nil && !s.config.SkipHostCheck {
-		err = chain[0].VerifyHostname(host)
+		err = checkHost(chains, host)
 	}
 	if err != nil {
 		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
