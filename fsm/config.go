@@ -3,17 +3,18 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// ConfigResource identifies the owner of a config: a topic, a broker or the cluster.
+// ConfigResource identifies the owner of a config: a topic, a group, a broker or the cluster.
 type ConfigResource struct {
-	// Type is topic or broker.
+	// Type is topic, group or broker.
 	Type metadatav1.ConfigResourceType
-	// Name is a topic's name or a broker's id; an empty broker id is the cluster's default.
+	// Name is a topic's name, a group's id or a broker's id; an empty broker id is the cluster's default.
 	Name string
 }
 
@@ -27,6 +28,23 @@ func BrokerResource(id string) ConfigResource {
 	return ConfigResource{Type: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Name: id}
 }
 
+// GroupResource returns the config resource of a consumer group.
+func GroupResource(id string) ConfigResource {
+	return ConfigResource{Type: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_GROUP, Name: id}
+}
+
+// ConfiguredGroups returns the ids of the groups that have configs, sorted.
+func (img *Image) ConfiguredGroups() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		it := img.configs.Iterator()
+		for it.Seek(GroupResource("")); !it.Done(); {
+			if r, _, _ := it.Next(); r != GroupResource(r.Name) || !yield(r.Name) {
+				return
+			}
+		}
+	}
+}
+
 // String returns for example "topic foo", "broker 1" or "cluster".
 func (r ConfigResource) String() string {
 	switch {
@@ -36,6 +54,8 @@ func (r ConfigResource) String() string {
 		return "cluster"
 	case r.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER:
 		return "broker " + r.Name
+	case r.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_GROUP:
+		return fmt.Sprintf("group %q", r.Name) // an id may have any characters
 	default:
 		return fmt.Sprintf("resource type %d %q", r.Type, r.Name)
 	}
@@ -54,6 +74,11 @@ func (r ConfigResource) check() error {
 		id, err := strconv.ParseInt(r.Name, 10, 32)
 		if err != nil || id < 0 || strconv.FormatInt(id, 10) != r.Name {
 			return fmt.Errorf("broker resource %q is not a broker id", r.Name)
+		}
+		return nil
+	case metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_GROUP:
+		if r.Name == "" || len(r.Name) > maxStringBytes {
+			return fmt.Errorf("the group id has %d bytes, want 1 to %d", len(r.Name), maxStringBytes)
 		}
 		return nil
 	case metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_UNSPECIFIED:

@@ -146,6 +146,7 @@ func TestACLsApplyOnTheQuorumPort(t *testing.T) {
 			{"CreatePartitions", `topics {name: "a"}`, authorizer.Alter, authorizer.Topic("a")},
 			{"AlterConfigs", `resources {type: 2 name: "a"}`, authorizer.AlterConfigs, authorizer.Topic("a")},
 			{"AlterConfigs", `resources {type: 4 name: "a"}`, authorizer.AlterConfigs, authorizer.Cluster()},
+			{"AlterConfigs", `resources {type: 32 name: "a"}`, authorizer.AlterConfigs, authorizer.Group("a")},
 			{"CreateDelegationToken", `owner: "User:bob"`, authorizer.CreateTokens, authorizer.User("User:bob")},
 			{"ListDelegationTokens", `owners: "User:bob"`, authorizer.DescribeTokens, authorizer.User("User:bob")},
 			{"ExpireDelegationToken", `token_id: "x"`, authorizer.Alter, authorizer.Cluster()},

@@ -125,6 +125,8 @@ func (s *Server) createdConfigs(asked []kmsg.CreateTopicsRequestTopicConfig) []k
 		config.Name, config.Value, config.Source = v.Key.Name, kmsg.StringPtr(v.Value), int8(v.Source)
 		if value, ok := set[config.Name]; ok {
 			config.Value, config.Source = value, int8(topicconfig.SourceTopic)
+		} else if !v.Listed() {
+			continue
 		}
 		list = append(list, config)
 	}

@@ -20,7 +20,8 @@ import (
 //   - for a topic, all of Kafka's topic configs; the documentation marks those that have no effect in Skiff;
 //   - for this broker, its dynamic configs; other brokers must be queried directly;
 //   - for the cluster default (an empty broker name), the configs that are set;
-//   - for loggers, client metrics and groups, nothing.
+//   - for a group, the configs of KIP-848; the group need not exist;
+//   - for loggers and client metrics, nothing.
 var describeConfigsAPI = api{
 	key:        32,
 	advertised: versions(0, 4),
@@ -59,15 +60,17 @@ func (s *Server) describeConfigs(ctx context.Context, c *call, req *kmsg.Describ
 	return resp, nil
 }
 
-// describedConfigs returns at most how many configs of topics the response has.
+// describedConfigs returns at most how many configs of topics and groups the response has.
 func describedConfigs(img *fsm.Image, c *call, req *kmsg.DescribeConfigsRequest) int {
-	topics := 0
+	topics, groups := 0, 0
 	for _, r := range req.Resources {
-		if _, ok := img.TopicByName(r.ResourceName); ok && c.rights.Visible(authorizer.DescribeConfigs, authorizer.Topic(r.ResourceName)) {
+		if r.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
+			groups++
+		} else if _, ok := img.TopicByName(r.ResourceName); ok && c.rights.Visible(authorizer.DescribeConfigs, authorizer.Topic(r.ResourceName)) {
 			topics++
 		}
 	}
-	return min(topics, img.NumTopics()+repeatsMax) * len(topicconfig.Keys())
+	return min(topics, img.NumTopics()+repeatsMax)*len(topicconfig.Keys()) + groups*len(topicconfig.GroupKeys())
 }
 
 // configDescriber describes configs for one request.
@@ -105,13 +108,14 @@ func (d *configDescriber) describe(r kmsg.DescribeConfigsRequestResource, out *k
 			return
 		}
 	default:
-		if err := checkUnusedType(r); err != "" {
+		var err string
+		if lists, err = d.other(r); err != "" {
 			fail(kerr.InvalidRequest, err)
+			return
 		}
-		return
 	}
 	for _, list := range lists {
-		if wants(r, list[0].Key.Name) {
+		if list[0].Listed() && wants(r, list[0].Key.Name) {
 			out.Configs = append(out.Configs, d.config(list))
 		}
 	}
@@ -120,15 +124,19 @@ func (d *configDescriber) describe(r kmsg.DescribeConfigsRequestResource, out *k
 	}
 }
 
-// checkUnusedType validates a resource that is neither a topic nor a broker. Skiff has no configs for such resources.
-func checkUnusedType(r kmsg.DescribeConfigsRequestResource) (err string) {
+// other returns the configs of a resource that is neither a topic nor a broker. Of these, only groups have any.
+func (d *configDescriber) other(r kmsg.DescribeConfigsRequestResource) (lists [][]topicconfig.Value, err string) {
 	switch {
 	case !hasConfigs(r.ResourceType):
-		return fmt.Sprintf("config resource type %d is unknown", r.ResourceType)
+		return nil, fmt.Sprintf("config resource type %d is unknown", r.ResourceType)
 	case r.ResourceName == "":
-		return fmt.Sprintf("a config resource of type %s needs a name", r.ResourceType)
+		return nil, fmt.Sprintf("a config resource of type %s needs a name", r.ResourceType)
+	case r.ResourceType == kmsg.ConfigResourceTypeGroupConfig:
+		for _, k := range topicconfig.GroupKeys() {
+			lists = append(lists, topicconfig.GroupChain(d.img, d.static, r.ResourceName, k))
+		}
 	}
-	return ""
+	return lists, ""
 }
 
 // wants reports whether the request includes a key.
@@ -190,10 +198,10 @@ func (d *configDescriber) config(list []topicconfig.Value) kmsg.DescribeConfigsR
 	for _, v := range list {
 		synonym := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
 		synonym.Name, synonym.Value, synonym.Source = v.Key.ServerName, kmsg.StringPtr(v.Value), kmsg.ConfigSource(v.Source)
-		if v.Source == topicconfig.SourceTopic {
+		if v.Source == topicconfig.SourceTopic || v.Source == topicconfig.SourceGroup {
 			synonym.Name = v.Key.Name
 		}
-		if synonym.Name == "" || v.Source == topicconfig.SourceDefault && slices.Contains(nullDefaults, synonym.Name) {
+		if synonym.Name == "" || !v.Listed() || v.Source == topicconfig.SourceDefault && slices.Contains(nullDefaults, synonym.Name) {
 			continue // Kafka lists no synonym for this default
 		}
 		c.ConfigSynonyms = append(c.ConfigSynonyms, synonym)

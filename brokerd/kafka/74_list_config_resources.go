@@ -12,7 +12,8 @@ import (
 )
 
 // ListConfigResources, key 74, versions 0 to 1: lists the resources that have configs (KIP-1142), which in Skiff are
-// topics and brokers. An empty type list means all types. Version 0 covers only client metrics, so its result is empty.
+// topics, brokers, and the groups with a config of their own. An empty type list means all types. Version 0 covers only
+// client metrics, so its result is empty.
 var listConfigResourcesAPI = api{
 	key:        74,
 	advertised: versions(0, 1),
@@ -38,6 +39,11 @@ func (s *Server) listConfigResources(_ context.Context, c *call, req *kmsg.ListC
 	}
 	all := len(types) == 0
 	img := s.config.Image()
+	if all || types[kmsg.ConfigResourceTypeGroupConfig] {
+		for id := range img.ConfiguredGroups() {
+			resp.ConfigResources = append(resp.ConfigResources, configResource(kmsg.ConfigResourceTypeGroupConfig, id))
+		}
+	}
 	if all || types[kmsg.ConfigResourceTypeBroker] {
 		resp.ConfigResources = append(resp.ConfigResources, configuredBrokers(img, c.listener)...)
 	}

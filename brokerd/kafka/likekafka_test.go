@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm"
 )
 
 // The expected responses are those of Kafka 4.1.1.
@@ -66,6 +68,7 @@ func pageText(resp *kmsg.DescribeTopicPartitionsResponse) string {
 // The expected responses are those of Kafka 4.1.1.
 func TestListConfigResources(t *testing.T) {
 	ts := newTestServer(t, nil)
+	ts.setConfig(t, fsm.GroupResource("g"), "consumer.session.timeout.ms", "50000")
 	for _, row := range []struct {
 		version int16
 		types   []int8
@@ -73,10 +76,10 @@ func TestListConfigResources(t *testing.T) {
 		want    string
 	}{
 		{0, nil, 0, ""},
-		{1, nil, 0, "4 1, 4 2, 2 foo"},
+		{1, nil, 0, "32 g, 4 1, 4 2, 2 foo"},
 		{1, []int8{2}, 0, "2 foo"},
 		{1, []int8{4, 16}, 0, "4 1, 4 2"},
-		{1, []int8{8, 16, 32}, 0, ""},
+		{1, []int8{8, 16, 32}, 0, "32 g"},
 		{1, []int8{2, 99}, kerr.UnsupportedVersion.Code, ""},
 	} {
 		req := kmsg.NewPtrListConfigResourcesRequest()

@@ -63,6 +63,9 @@ func (l Limits) connectionsFrom(address netip.Addr) int {
 	return l.ConnectionsPerAddressMax
 }
 
+// FetchBytesMax is the default of Limits.FetchBytesMax. The memory budgets allow no more.
+const FetchBytesMax = 16 << 20
+
 // smallRequestBytesMax is the default of Limits.SmallRequestBytesMax.
 const smallRequestBytesMax = 4 << 20
 
@@ -85,7 +88,7 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.FirstRequestBytesMax, 64<<10)
 	setDefault(&l.InFlightBytesMax, 256<<20)
 	setDefault(&l.AnswerBytesMax, 256<<20)
-	setDefault(&l.FetchBytesMax, 16<<20)
+	setDefault(&l.FetchBytesMax, FetchBytesMax)
 	setDefault(&l.IdleTimeout, 10*time.Minute)
 	setDefault(&l.FirstRequestTimeout, 30*time.Second)
 	setDefault(&l.TransferTimeout, 30*time.Second)

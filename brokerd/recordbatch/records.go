@@ -23,6 +23,8 @@ type Rules struct {
 	NowMs, MaxAfterMs, MaxBeforeMs int64
 	// MaxPlainBytes bounds what a compressed batch may decompress to.
 	MaxPlainBytes int
+	// MaxRecordBytes bounds each record of a compressed batch (max.decompressed.message.bytes); 0 is no limit.
+	MaxRecordBytes int
 }
 
 // span returns the earliest and the latest time that a record may have.
@@ -50,7 +52,8 @@ func (r Rules) allows(oldest, newest int64) bool {
 // time use the header, and some clients leave it unset (sarama before 1.44).
 //
 // CheckRecords runs for every produced batch, so it normally reads only the length and timestamp of each record. It
-// decompresses a batch only if keys are required or the header's timestamps are implausible or out of range.
+// decompresses a batch only if the rules are about keys or record sizes, or if the header's timestamps are implausible
+// or out of range.
 func CheckRecords(b []byte, h Header, rules Rules) (newest int64, err error) {
 	if h.Size() != int64(len(b)) || len(b) < HeaderBytes {
 		return 0, fmt.Errorf("%w: length says %d bytes, got %d", ErrCorrupt, h.Size(), len(b))
@@ -58,14 +61,28 @@ func CheckRecords(b []byte, h Header, rules Rules) (newest int64, err error) {
 	if h.Codec() == CodecNone {
 		return h.checkPlain(b[HeaderBytes:], rules)
 	}
-	if !rules.KeysRequired && (rules.LogAppendTime || h.timesAreCredible(rules)) {
+	if !rules.KeysRequired && rules.MaxRecordBytes == 0 && (rules.LogAppendTime || h.timesAreCredible(rules)) {
 		return h.MaxTimestamp, nil
 	}
 	err = withPlain(h.Codec(), b[HeaderBytes:], rules.MaxPlainBytes, func(plain []byte) (err error) {
-		newest, err = h.checkPlain(plain, rules)
-		return err
+		if newest, err = h.checkPlain(plain, rules); err != nil || rules.MaxRecordBytes == 0 {
+			return err
+		}
+		return checkSizes(plain, rules.MaxRecordBytes)
 	})
 	return newest, err
+}
+
+// checkSizes returns an error if a record is larger than limit. checkPlain must have accepted the records.
+func checkSizes(plain []byte, limit int) error {
+	for i := 0; len(plain) > 0; i++ {
+		size, n := varint(plain)
+		if n <= 0 || size < 0 || size > int64(min(limit, len(plain)-n)) {
+			return fmt.Errorf("%w: record %d decompresses to %d bytes, but max.decompressed.message.bytes is %d", ErrInvalidRecord, i, size, limit)
+		}
+		plain = plain[n+int(size):]
+	}
+	return nil
 }
 
 // checkPlain is CheckRecords for uncompressed records.

@@ -107,6 +107,23 @@ func TestAHeaderThatHidesATimeIsSeenThrough(t *testing.T) {
 }
 
 // TestRefusedRecordsAreBounded: a batch of 1 MB can have 100,000 records without a key.
+func TestLargeRecordsOfCompressedBatchesAreRefused(t *testing.T) {
+	everyCodec(t, func(t *testing.T, o BuildOptions) {
+		b := mustBuild(t, []Record{{TimestampMs: now}, {TimestampMs: now, Value: make([]byte, 1000)}}, o)
+		h, err := Validate(b, Limits{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for limit, refused := range map[int]bool{0: false, 1008: false, 1006: o.Codec != CodecNone} {
+			rules := asOf()
+			rules.MaxRecordBytes = limit
+			if _, err := CheckRecords(b, h, rules); errors.Is(err, ErrInvalidRecord) != refused || err != nil && !refused {
+				t.Errorf("limit %d: %v", limit, err)
+			}
+		}
+	})
+}
+
 func TestRefusedRecordsAreBounded(t *testing.T) {
 	b := mustBuild(t, make([]Record, 5000), BuildOptions{})
 	h, err := Validate(b, Limits{})

@@ -97,7 +97,7 @@ func (p *Partition) validate(records []byte, ac appendContext) (recordbatch.Head
 	newest, err := recordbatch.CheckRecords(records, h, recordbatch.Rules{
 		KeysRequired: s.Compact, LogAppendTime: s.LogAppendTime,
 		NowMs: ac.now.UnixMilli(), MaxAfterMs: boundMs(s.TimestampAfterMax), MaxBeforeMs: boundMs(s.TimestampBeforeMax),
-		MaxPlainBytes: cmp.Or(p.plainBytesMax, plainBytesMax),
+		MaxPlainBytes: cmp.Or(p.plainBytesMax, plainBytesMax), MaxRecordBytes: s.MaxDecompressedBytes,
 	})
 	if err != nil {
 		return h, fmt.Errorf("append to %s: %w", p.name(), err)

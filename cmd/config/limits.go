@@ -17,6 +17,8 @@ type Limits struct {
 	ConnectionsByAddress  map[netip.Addr]int
 	// QueuedRequestBytes limits the memory of requests. If it is not positive, the available memory sets the limit.
 	QueuedRequestBytes int64
+	// FetchBytes limits the records in one Fetch response.
+	FetchBytes int
 	// QuotaWindow is the length of one quota window, and QuotaBurst is how much unused quota a client can save up.
 	QuotaWindow, QuotaBurst time.Duration
 }
@@ -34,6 +36,7 @@ func (v *Values) limits(listeners []Listener) (Limits, error) {
 		Listeners:             map[string]ConnectionLimits{},
 		ConnectionsPerAddress: int(v.int32("max.connections.per.ip")),
 		QueuedRequestBytes:    v.int64("queued.max.request.bytes"),
+		FetchBytes:            int(v.int32("fetch.max.bytes")),
 		QuotaWindow:           window,
 		QuotaBurst:            window * time.Duration(max(1, v.int64("quota.window.num")-1)),
 	}

@@ -21,7 +21,7 @@ func TestLimitsUseTheKeysOfKafka(t *testing.T) {
 	want := Limits{
 		ConnectionLimits: ConnectionLimits{ConnectionsMax: 900}, Listeners: map[string]ConnectionLimits{"PLAINTEXT": {ConnectionRateMax: 7}},
 		ConnectionsByAddress: map[netip.Addr]int{netip.MustParseAddr("10.0.0.1"): 5, netip.IPv6Loopback(): 0, netip.MustParseAddr("fd00::1"): 3},
-		QueuedRequestBytes:   -1, QuotaWindow: 2 * time.Second, QuotaBurst: 6 * time.Second,
+		QueuedRequestBytes:   -1, FetchBytes: 16 << 20, QuotaWindow: 2 * time.Second, QuotaBurst: 6 * time.Second,
 	}
 	if !reflect.DeepEqual(b.Limits, want) {
 		t.Errorf("got %+v, want %+v", b.Limits, want)

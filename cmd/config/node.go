@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
@@ -28,7 +29,9 @@ type Node struct {
 	// SessionTimeout is how long a broker may miss heartbeats before it is fenced.
 	SessionTimeout time.Duration
 	Topic          TopicDefaults
-	Logging        Logging
+	// GroupDefaults holds the defaults and the bounds of group configs that are set.
+	GroupDefaults topicconfig.Static
+	Logging       Logging
 	// Access configures authorization.
 	Access access.Settings
 	// SuperUsers are principals of the form Type:Name.
@@ -102,6 +105,11 @@ func (v *Values) node() (Node, error) {
 	if v.role == RoleBroker && v.given("offsets.topic.replication.factor") {
 		c.Warnings = append(c.Warnings, v.checkMinISR("offsets.topic.replication.factor")...)
 	}
+	groups, err := v.groupDefaults()
+	if err != nil {
+		return c, err
+	}
+	c.GroupDefaults = groups
 	settings, warnings, err := v.authorizer(c.SuperUsers)
 	c.Access, c.Warnings = settings, append(c.Warnings, warnings...)
 	return c, err

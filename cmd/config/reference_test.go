@@ -57,6 +57,10 @@ func dynamicKeys() string {
 		ofTopics[k.ServerName] = true
 		page += pagetest.Row(pagetest.Code(k.Name), pagetest.Code(k.ServerName), pagetest.Code(k.Default), describe(k))
 	}
+	page += "\n## Group configs\n" + pagetest.Header("key", "key for all groups", "default", "meaning")
+	for _, k := range topicconfig.GroupKeys() {
+		page += pagetest.Row(pagetest.Code(k.Name), pagetest.Code(k.ServerName), pagetest.Code(k.Default), describe(k))
+	}
 	page += "\n## Other dynamic configs of brokers\n" + pagetest.Header("key", "default", "meaning")
 	for _, k := range topicconfig.ServerKeys() {
 		if !ofTopics[k.Name] {

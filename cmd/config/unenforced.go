@@ -42,7 +42,6 @@ var protections = []protection{
 	{key: "client.quota.callback.class", lacks: "the class is not loaded, so its quotas do not apply", instead: "use `skiff quota set`"},
 	{key: "security.providers", lacks: "the classes are not loaded, and Go's cryptography is used"},
 	{key: "ssl.provider", without: []string{"SunJSSE"}, lacks: "the provider is not loaded, and Go's TLS is used"},
-	{key: "max.decompressed.message.bytes", without: []string{"2147483647", "2147483639"}, lacks: "only the broker's memory limits how far a record batch may expand"},
 	{key: "log.cleaner.enable", without: []string{"true"}, lacks: "compaction runs, and removes old values", instead: "set cleanup.policy or log.cleaner.min.compaction.lag.ms"},
 }
 

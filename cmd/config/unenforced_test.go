@@ -18,7 +18,6 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 		"client.quota.callback.class":             "com.example.Quotas",
 		"security.providers":                      "com.example.Fips",
 		"ssl.provider":                            "BCJSSE",
-		"max.decompressed.message.bytes":          "1000000",
 		"log.cleaner.enable":                      "false",
 	} {
 		t.Run(key, func(t *testing.T) {

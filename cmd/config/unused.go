@@ -10,7 +10,7 @@ import (
 
 // unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
-	"config.providers.", "confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
+	"config.providers.", "confluent.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
 	"principal.builder.", "remote.", "share.", "telemetry.", "transaction.", "zookeeper.",
 	"sasl.kerberos.", "sasl.login.", "sasl.oauthbearer.assertion.", "sasl.oauthbearer.client.", "sasl.oauthbearer.jwt.",
 }
@@ -30,8 +30,10 @@ var unusedKeys = []string{
 	"controller.quorum.fetch.max.bytes", "controller.quorum.fetch.snapshot.max.bytes", "controller.quorum.request.timeout.ms",
 	"controller.quorum.retry.backoff.ms", "controller.socket.timeout.ms",
 	"create.topic.policy.class.name", "delegation.token.master.key", "delete.records.purgatory.purge.interval.requests",
-	"early.start.listeners", "eligible.leader.replicas.enable", "errors.deadletterqueue.auto.create.topics.enable", "errors.deadletterqueue.topic.name.prefix", "fetch.max.bytes", "fetch.purgatory.purge.interval.requests",
+	"early.start.listeners", "eligible.leader.replicas.enable", "errors.deadletterqueue.auto.create.topics.enable", "errors.deadletterqueue.topic.name.prefix", "fetch.purgatory.purge.interval.requests",
 	"follower.fetch.last.tiered.offset.enable", "host.name", "inter.broker.protocol.version",
+	"group.consumer.assignor.offload.enable", "group.consumer.assignors", "group.consumer.max.size", "group.consumer.migration.policy",
+	"group.consumer.regex.refresh.interval.ms",
 	"kafka.metrics.polling.interval.secs", "kafka.metrics.reporters",
 	"leader.imbalance.per.broker.percentage",
 	"log.cleaner.enable", "log.cleaner.hash.algorithm", "log.cleaner.io.buffer.load.factor",
@@ -44,7 +46,7 @@ var unusedKeys = []string{
 	"log.message.downconversion.enable", "log.message.format.version",
 	"log.message.timestamp.difference.max.ms", "log.preallocate",
 	"log.roll.jitter.hours", "log.roll.jitter.ms", "log.segment.delete.delay.ms",
-	"max.decompressed.message.bytes", "max.incremental.fetch.session.cache.slots", "max.request.partition.size.limit",
+	"max.incremental.fetch.session.cache.slots", "max.request.partition.size.limit",
 	"metadata.log.segment.bytes", "metadata.log.segment.min.bytes", "metadata.log.segment.ms", "metadata.max.idle.interval.ms",
 	"metadata.max.retention.bytes", "metadata.max.retention.ms", "metric.reporters", "num.io.threads", "num.network.threads",
 	"num.recovery.threads.per.data.dir", "num.replica.alter.log.dirs.threads", "num.replica.fetchers",

@@ -72,10 +72,27 @@ func groups(k tool) {
 	k.fails("2", "fix: skiff explain broker 1", "explain", "broker/1")
 	const compacted = "warning: topic read becomes compacted: only the newest record of each key is kept"
 	k.warns(compacted, "config", "set", "topic", "read", "cleanup.policy=compact")
+	groupConfigs(k)
 	var gone []string
 	k.runJSON(&gone, "group", "delete", "readers")
 	if k.runJSON(&list, "group", "list"); len(gone) != 1 || len(list) != 0 {
 		k.t.Errorf("deleted %v, left %+v", gone, list)
+	}
+}
+
+func groupConfigs(k tool) {
+	k.t.Helper()
+	const key = "consumer.session.timeout.ms"
+	k.fails("1", "group.consumer.min.session.timeout.ms (45000)", "config", "set", "group", "later", key+"=1")
+	k.fails("2", "is not a group config", "config", "get", "group", "later", "retention.ms")
+	for _, step := range [][3]string{{"set", key + "=50000", "[{50000 GROUP_CONFIG}]"}, {"unset", key, "[{45000 DEFAULT_CONFIG}]"}} {
+		if _, err := k.c.Skiff("config", step[0], "group", "later", step[1]); err != nil {
+			k.t.Fatal(err)
+		}
+		var got []struct{ Value, Source string }
+		if k.runJSON(&got, "config", "get", "group", "later", key); fmt.Sprint(got) != step[2] {
+			k.t.Errorf("after %s: %+v", step[0], got)
+		}
 	}
 }
 

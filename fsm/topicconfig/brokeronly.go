@@ -19,12 +19,12 @@ const ownThreads = "brokers start as many goroutines as they need"
 var brokerOnly = []Key{
 	threads("background.threads", "10"),
 	{
-		Name: FollowerThrottledRate, Type: TypeLong, Default: "9223372036854775807",
+		Name: FollowerThrottledRate, Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
 		Doc: "Maximum bytes per second that this broker fetches for out-of-sync replicas listed in " + FollowerThrottledReplicas + ".",
 		min: 0, max: math.MaxInt64,
 	},
 	{
-		Name: LeaderThrottledRate, Type: TypeLong, Default: "9223372036854775807",
+		Name: LeaderThrottledRate, Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
 		Doc: "Maximum bytes per second that this broker sends to out-of-sync followers of the replicas listed in " + LeaderThrottledReplicas + ".",
 		min: 0, max: math.MaxInt64,
 	},
@@ -33,13 +33,14 @@ var brokerOnly = []Key{
 		Doc: "How often the broker looks for logs to compact, in milliseconds.",
 		min: 1, max: math.MaxInt64,
 	},
+	assignmentInterval.onServer(),
 	threads("log.cleaner.threads", "1"),
 	threads("num.io.threads", "8"),
 	threads("num.network.threads", "3"),
 	threads("num.recovery.threads.per.data.dir", "2"),
 	threads("num.replica.fetchers", "1"),
 	{
-		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: "9223372036854775807",
+		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
 		Doc: "How many bytes a second are copied between log directories.", NoEffect: "replicas do not move between directories while a broker runs",
 		min: 0, max: math.MaxInt64,
 	},

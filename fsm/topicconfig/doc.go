@@ -1,4 +1,4 @@
-// Package topicconfig defines the topic configs and resolves their effective values. It is pure.
+// Package topicconfig defines the dynamic configs of topics, groups and brokers, and resolves their effective values. It is pure.
 //
 // The controller uses it to validate configs, and brokers use it to look them up, so both agree on every default.
 //

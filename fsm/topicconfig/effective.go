@@ -1,6 +1,7 @@
 package topicconfig
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"strconv"
@@ -29,12 +30,7 @@ func (s Static) On(node int32) Static {
 // MinInSyncReplicas is the value of min.insync.replicas in the configuration, or its default.
 func (s Static) MinInSyncReplicas() int32 {
 	key, _ := Lookup(MinInSyncReplicas)
-	for _, value := range []string{s[key.ServerName], key.Default} {
-		if n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 32); err == nil && key.Validate(value) == nil {
-			return int32(n)
-		}
-	}
-	return 1
+	return int32(s.number(key)) //nolint:gosec // the schema bounds it
 }
 
 // Validate checks the values of all keys that are defaults for topic configs. It ignores other keys.
@@ -59,6 +55,7 @@ const (
 	SourceClusterDefault Source = 3
 	SourceStatic         Source = 4
 	SourceDefault        Source = 5
+	SourceGroup          Source = 8
 )
 
 // Value is the value of a key at one level.
@@ -67,6 +64,9 @@ type Value struct {
 	Value  string
 	Source Source
 }
+
+// Listed reports whether Kafka's responses include the value.
+func (v Value) Listed() bool { return !v.Key.Unlisted || v.Source != SourceDefault }
 
 // Effective returns the effective value of a topic config, or false if the key is unknown. It skips stored values that
 // are not valid in this build.
@@ -98,9 +98,14 @@ func Chain(img *fsm.Image, static Static, topic string, key Key) []Value {
 }
 
 func (k Key) chain(img *fsm.Image, static Static, topic string) []Value {
+	return k.chainOf(img, static, fsm.TopicResource(topic), SourceTopic)
+}
+
+// chainOf returns the chain of a topic or a group. own is the source of the resource's own value.
+func (k Key) chainOf(img *fsm.Image, static Static, r fsm.ConfigResource, own Source) []Value {
 	var values []Value
-	if v, ok := img.ConfigValue(fsm.TopicResource(topic), k.Name); ok && k.Validate(v) == nil {
-		values = append(values, Value{Key: k, Value: v, Source: SourceTopic})
+	if v, ok := img.ConfigValue(r, k.Name); ok && k.Validate(v) == nil {
+		values = append(values, Value{Key: k, Value: v, Source: own})
 	}
 	return append(values, k.serverChain(img, static)...)
 }
@@ -128,6 +133,8 @@ func (k Key) serverChain(img *fsm.Image, static Static) []Value {
 type Settings struct {
 	// MaxMessageBytes is the largest record batch that is accepted.
 	MaxMessageBytes int32
+	// MaxDecompressedBytes is the largest record that is accepted in a compressed batch. 0 means no limit.
+	MaxDecompressedBytes int
 	// LogAppendTime is set when records get the leader's time instead of keeping the producer's.
 	LogAppendTime bool
 	// TimestampAfterMax and TimestampBeforeMax limit how far a record's timestamp may be ahead of or behind the
@@ -181,7 +188,7 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 		FlushInterval:         milliseconds(number(FlushMs)),
 		RetentionBytes:        number(RetentionBytes),
 		Retention:             milliseconds(number(RetentionMs)),
-		SegmentBytes:          int32(number(SegmentBytes)), //nolint:gosec // the schema bounds it
+		SegmentBytes:          int32(cmp.Or(number(InternalSegmentBytes), number(SegmentBytes))), //nolint:gosec // the schema bounds it
 		SegmentAge:            milliseconds(number(SegmentMs)),
 		DeleteRetention:       milliseconds(number(DeleteRetentionMs)),
 		DirtyRatioMin:         getDouble(img, static, topic, MinCleanableDirtyRatio),
@@ -192,6 +199,9 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 		UncleanLeaderElection: UncleanLeaderElection(img, static, topic),
 	}
 	s.Durable = s.FlushMessages == 1 || s.FlushInterval == 0
+	if n := number(MaxDecompressedMessageBytes); n < javaArrayMax {
+		s.MaxDecompressedBytes = int(n)
+	}
 	cleanup, _ := Effective(img, static, topic, CleanupPolicy)
 	for policy := range strings.SplitSeq(cleanup.Value, ",") {
 		s.Compact = s.Compact || strings.TrimSpace(policy) == "compact"
@@ -223,11 +233,7 @@ func UncleanLeaderElection(img *fsm.Image, static Static, topic string) bool {
 // getInt returns the effective value of an integer config.
 func getInt(img *fsm.Image, static Static, topic, name string) int64 {
 	v, _ := Effective(img, static, topic, name)
-	n, err := strconv.ParseInt(strings.TrimSpace(v.Value), 10, 64)
-	if err != nil {
-		n, _ = strconv.ParseInt(v.Key.Default, 10, 64)
-	}
-	return n
+	return whole(v.Value)
 }
 
 // milliseconds converts ms to a duration. It returns -1, meaning infinite, if ms is negative or more than 292 years.

@@ -33,6 +33,10 @@ var ineffective = []Key{
 		min: -131072, max: 22,
 	},
 	{
+		Name: "errors.deadletterqueue.group.enable", Type: TypeBoolean, Default: "false",
+		Doc: "Whether share groups may write undeliverable records to this topic.", NoEffect: "there are no share groups",
+	},
+	{
 		Name: "file.delete.delay.ms", ServerName: "log.segment.delete.delay.ms", Type: TypeLong, Default: "60000",
 		Doc: "How long a deleted segment stays on disk, in milliseconds.", NoEffect: "deleted segments leave the disk at once",
 		min: 0, max: math.MaxInt64,
@@ -57,7 +61,7 @@ var ineffective = []Key{
 		Doc: "Whether the file of a new segment is allocated at once.", NoEffect: "segments grow as they are written",
 	},
 	{
-		Name: "remote.copy.lag.bytes", ServerName: "log.remote.copy.lag.bytes", Type: TypeLong, Default: "0",
+		Name: "remote.copy.lag.bytes", ServerName: "log.remote.copy.lag.bytes", Type: TypeLong, Default: "-1",
 		Doc: "How many bytes may wait to be copied to tiered storage.", NoEffect: notTiered,
 		min: -1, max: math.MaxInt64,
 	},

@@ -15,7 +15,9 @@ const (
 	DeleteRetentionMs           = "delete.retention.ms"
 	FlushMessages               = "flush.messages"
 	FlushMs                     = "flush.ms"
+	InternalSegmentBytes        = "internal.segment.bytes"
 	MaxCompactionLagMs          = "max.compaction.lag.ms"
+	MaxDecompressedMessageBytes = "max.decompressed.message.bytes"
 	MaxMessageBytes             = "max.message.bytes"
 	MessageTimestampAfterMaxMs  = "message.timestamp.after.max.ms"
 	MessageTimestampBeforeMaxMs = "message.timestamp.before.max.ms"
@@ -32,6 +34,9 @@ const (
 
 // maxValueLength is the longest value that Kafka stores for a key.
 const maxValueLength = 32767
+
+// javaArrayMax is the longest array in Java. Kafka uses it for "no limit".
+const javaArrayMax = math.MaxInt32 - 8
 
 // Type is the data type of a config.
 type Type int8
@@ -59,6 +64,8 @@ type Key struct {
 	Doc string
 	// NoEffect explains why the key has no effect in Skiff. It is empty for keys that work.
 	NoEffect string
+	// Unlisted is set if Kafka describes the key only while it has a value, and never with its default.
+	Unlisted bool
 
 	min, max int64    // valid range of a numeric type
 	values   []string // valid values of a string or list element
@@ -98,6 +105,11 @@ var effective = []Key{
 		check: validateThrottled,
 	},
 	{
+		Name: InternalSegmentBytes, Type: TypeInt, Default: "0", Unlisted: true,
+		Doc: "For tests: replaces segment.bytes if it is above 0, and may be less than 1 MiB.",
+		min: 0, max: math.MaxInt32,
+	},
+	{
 		Name: LeaderThrottledReplicas, Type: TypeList,
 		Doc:   "Leader replicas that are limited by " + LeaderThrottledRate + ": * or a list of PARTITION:BROKER.",
 		check: validateThrottled,
@@ -106,6 +118,11 @@ var effective = []Key{
 		Name: MaxCompactionLagMs, ServerName: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: "9223372036854775807",
 		Doc: "How long a record may wait to be compacted, in milliseconds.",
 		min: 1, max: math.MaxInt64,
+	},
+	{
+		Name: MaxDecompressedMessageBytes, ServerName: MaxDecompressedMessageBytes, Type: TypeInt, Default: strconv.Itoa(javaArrayMax),
+		Doc: "The largest record that is accepted in a compressed batch, in bytes. Any value but the default makes the leader decompress every batch.",
+		min: 1, max: javaArrayMax,
 	},
 	{
 		Name: MaxMessageBytes, ServerName: "message.max.bytes", Type: TypeInt, Default: "1048588",
@@ -172,8 +189,10 @@ var effective = []Key{
 func Keys() []Key { return slices.Clone(schema) }
 
 // Lookup finds a key by its topic-level name.
-func Lookup(name string) (Key, bool) {
-	for _, k := range schema {
+func Lookup(name string) (Key, bool) { return find(schema, name) }
+
+func find(keys []Key, name string) (Key, bool) {
+	for _, k := range keys {
 		if k.Name == name {
 			return k, true
 		}

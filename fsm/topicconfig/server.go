@@ -13,8 +13,7 @@ var serverSchema = func() []Key {
 	var keys []Key
 	for _, k := range schema {
 		if k.ServerName != "" {
-			k.Name = k.ServerName
-			keys = append(keys, k)
+			keys = append(keys, k.onServer())
 		}
 	}
 	for _, k := range brokerOnly {
@@ -25,18 +24,17 @@ var serverSchema = func() []Key {
 	return keys
 }()
 
+// onServer returns the key under its broker-level name.
+func (k Key) onServer() Key {
+	k.Name = k.ServerName
+	return k
+}
+
 // ServerKeys returns all dynamic broker configs, sorted by name.
 func ServerKeys() []Key { return slices.Clone(serverSchema) }
 
 // LookupServer finds a key by its broker-level name. The result has that name in Name too.
-func LookupServer(name string) (Key, bool) {
-	for _, k := range serverSchema {
-		if k.Name == name {
-			return k, true
-		}
-	}
-	return Key{}, false
-}
+func LookupServer(name string) (Key, bool) { return find(serverSchema, name) }
 
 // ValidateServer is like Validate for a dynamic config of a broker or of the cluster.
 func ValidateServer(name, value string) error {
@@ -56,7 +54,7 @@ func unknownServerKey(name string) error {
 	if near := nearestOf(serverSchema, name); near != "" {
 		return fmt.Errorf("%.60q is not a dynamic broker config; did you mean %s?", name, near)
 	}
-	return fmt.Errorf("%.60q is not a dynamic broker config", name)
+	return fmt.Errorf("%.60q is not a dynamic broker config; a static one is set in the broker's configuration file", name)
 }
 
 // Server returns the Chain of every dynamic broker config, sorted by name. static[NodeID] selects the broker.
@@ -66,4 +64,23 @@ func Server(img *fsm.Image, static Static) [][]Value {
 		lists = append(lists, k.serverChain(img, static))
 	}
 	return lists
+}
+
+// Schema holds the functions for the configs of one type of resource.
+type Schema struct {
+	// Lookup finds a key by the name that it has on the resource.
+	Lookup func(name string) (Key, bool)
+	// Validate checks one config.
+	Validate func(name, value string) error
+}
+
+// SchemaOf returns the schema of a topic, a group, or else a broker or the cluster.
+func SchemaOf(r fsm.ConfigResource) Schema {
+	switch r {
+	case fsm.TopicResource(r.Name):
+		return Schema{Lookup, Validate}
+	case fsm.GroupResource(r.Name):
+		return Schema{LookupGroup, ValidateGroup}
+	}
+	return Schema{LookupServer, ValidateServer}
 }

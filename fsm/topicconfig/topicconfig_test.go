@@ -105,10 +105,10 @@ func TestEveryTopicConfigOfKafkaIsAccepted(t *testing.T) {
 		follower.replication.throttled.replicas= index.interval.bytes=4096 leader.replication.throttled.replicas= local.retention.bytes=-2
 		local.retention.ms=-2 max.compaction.lag.ms=9223372036854775807 max.message.bytes=1048588 message.timestamp.after.max.ms=3600000
 		message.timestamp.before.max.ms=9223372036854775807 message.timestamp.type=CreateTime min.cleanable.dirty.ratio=0.5
-		min.compaction.lag.ms=0 min.insync.replicas=1 preallocate=false remote.copy.lag.bytes=0 remote.copy.lag.ms=0
+		min.compaction.lag.ms=0 min.insync.replicas=1 preallocate=false remote.copy.lag.bytes=-1 remote.copy.lag.ms=0
 		remote.log.copy.disable=false remote.log.delete.on.disable=false remote.storage.enable=false retention.bytes=-1
 		retention.ms=604800000 segment.bytes=1073741824 segment.index.bytes=10485760 segment.jitter.ms=0 segment.ms=604800000
-		unclean.leader.election.enable=false`
+		unclean.leader.election.enable=false errors.deadletterqueue.group.enable=false max.decompressed.message.bytes=2147483639`
 	pairs := strings.Fields(kafka)
 	for _, pair := range pairs {
 		name, value, _ := strings.Cut(pair, "=")
@@ -116,8 +116,8 @@ func TestEveryTopicConfigOfKafkaIsAccepted(t *testing.T) {
 			t.Errorf("%s: the default is %q: %v", pair, key.Default, Validate(name, value))
 		}
 	}
-	if len(pairs) != len(Keys()) {
-		t.Errorf("Kafka has %d topic configurations, the schema %d", len(pairs), len(Keys()))
+	if listed := slices.DeleteFunc(Keys(), func(k Key) bool { return k.Unlisted }); len(pairs) != len(listed) {
+		t.Errorf("Kafka has %d topic configurations, the schema %d", len(pairs), len(listed))
 	}
 }
 
@@ -223,6 +223,12 @@ func TestARetentionBeyondDurationIsForEver(t *testing.T) {
 		if got := milliseconds(ms); got != want {
 			t.Errorf("%d ms is %d, want %d", ms, got, want)
 		}
+	}
+}
+
+func TestInternalSegmentBytesReplacesSegmentBytes(t *testing.T) {
+	if s := Of(image(t, map[string]string{SegmentBytes: "2000000", InternalSegmentBytes: "200"}, nil), nil, "foo"); s.SegmentBytes != 200 {
+		t.Errorf("segments have %d bytes", s.SegmentBytes)
 	}
 }
 

@@ -14,13 +14,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Wire values of Kafka's ConfigResource.Type. Only topics and brokers have configs in Skiff.
+// Wire values of Kafka's ConfigResource.Type. Loggers and client metrics have no configs in Skiff.
 const (
 	resourceTopic         = int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC)
 	resourceBroker        = int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER)
 	resourceBrokerLogger  = 8
 	resourceClientMetrics = 16
-	resourceGroup         = 32
+	resourceGroup         = int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_GROUP)
 )
 
 // AlterConfigs implements Kafka's IncrementalAlterConfigs (KIP-339), and the older AlterConfigs for resources with
@@ -70,6 +70,8 @@ type configuring struct {
 	env     *Env
 	records []*metadatav1.Record
 	changed []fsm.ConfigResource
+	// groups is the number of groups with configs. It is counted when the request adds the first one.
+	groups int
 }
 
 func (c *configuring) reason() *metadatav1.Reason {
@@ -104,6 +106,11 @@ func (c *configuring) alter(r *controllerv1.AlterConfigsResource) *controllerv1.
 	if err := cmp.Or(c.checkELR(resource, was, now), c.checkNewMinISR(resource, was, now)); err != nil {
 		return err
 	}
+	if r.GetType() == resourceGroup {
+		if err := c.admitGroup(was, now); err != nil {
+			return err
+		}
+	}
 	c.write(resource, was, now)
 	return nil
 }
@@ -122,8 +129,10 @@ func (c *configuring) resource(r *controllerv1.AlterConfigsResource) (fsm.Config
 		return fsm.TopicResource(r.GetName()), nil
 	case resourceBroker:
 		return c.brokerResource(r.GetName())
-	case resourceBrokerLogger, resourceClientMetrics, resourceGroup:
-		return fsm.ConfigResource{}, itemError(invalid, "only topics and brokers have configs in this version")
+	case resourceGroup:
+		return c.groupResource(r.GetName())
+	case resourceBrokerLogger, resourceClientMetrics:
+		return fsm.ConfigResource{}, itemError(invalid, "only topics, groups and brokers have configs in this version")
 	}
 	return fsm.ConfigResource{}, itemError(invalid, "config resource type %d is unknown", r.GetType())
 }
@@ -188,7 +197,7 @@ func applyChange(resource fsm.ConfigResource, now map[string]string, change *con
 // changeList implements APPEND and SUBTRACT. An unset key starts from its default: appending "compact" to an unset
 // cleanup.policy gives "delete,compact". A list that becomes empty stays set.
 func changeList(resource fsm.ConfigResource, now map[string]string, change *controllerv1.ConfigChange) *controllerv1.Error {
-	key, ok := lookupConfig(resource, change.GetKey())
+	key, ok := topicconfig.SchemaOf(resource).Lookup(change.GetKey())
 	if !ok || key.Type != topicconfig.TypeList {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG, "%.60s is not a list: APPEND and SUBTRACT are not supported", change.GetKey())
 	}
@@ -221,19 +230,12 @@ func splitList(value string) []string {
 	return list
 }
 
-func lookupConfig(resource fsm.ConfigResource, name string) (topicconfig.Key, bool) {
-	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER {
-		return topicconfig.LookupServer(name)
-	}
-	return topicconfig.Lookup(name)
-}
-
 // checkConfig validates one value. Keys that the controller reads cannot be set for a single broker.
 func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, value string) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
-	check := topicconfig.Validate
+	code := invalid
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER {
-		check = topicconfig.ValidateServer
+		code = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST // as Kafka's ConfigAdminManager, for a static key or a bad value
 		if resource.Name != "" && key == topicconfig.UncleanLeaderElectionEnable {
 			return itemError(invalid, "%s cannot be set for a single broker; set it for the cluster or for a topic", key)
 		}
@@ -241,8 +243,8 @@ func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, valu
 			return itemError(invalid, "%s cannot be set for a single broker while %s is on; set it for the cluster or for a topic", key, fsm.FeatureELR)
 		}
 	}
-	if err := check(key, value); err != nil {
-		return itemError(invalid, "%s", err)
+	if err := topicconfig.SchemaOf(resource).Validate(key, value); err != nil {
+		return itemError(code, "%s", err)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ type Defaults struct {
 	NumPartitions int32
 	// ReplicationFactor is default.replication.factor.
 	ReplicationFactor int32
-	// Topics are the static values of topic configurations, such as min.insync.replicas.
+	// Topics are the static values of topic and group configs, such as min.insync.replicas.
 	Topics topicconfig.Static
 	// AutoLeaderRebalance is auto.leader.rebalance.enable.
 	AutoLeaderRebalance bool

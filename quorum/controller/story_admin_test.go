@@ -103,6 +103,8 @@ func (w *world) alteredResource(args []datadriven.CmdArg) *controllerv1.AlterCon
 		r.Type = 2
 	case "broker", "cluster":
 		r.Type = 4
+	case "group":
+		r.Type = 32
 	default:
 		r.Type = toID(w.t, kind)
 	}

@@ -170,8 +170,11 @@ func mayCreatePartitions(c *call, req *controllerv1.CreatePartitionsRequest) boo
 
 func mayAlterConfigs(c *call, req *controllerv1.AlterConfigsRequest) bool {
 	return all(req.GetResources(), func(r *controllerv1.AlterConfigsResource) bool {
-		if r.GetType() == int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC) {
+		switch r.GetType() {
+		case int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC):
 			return c.may(authorizer.AlterConfigs, authorizer.Topic(r.GetName()))
+		case int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_GROUP):
+			return c.may(authorizer.AlterConfigs, authorizer.Group(r.GetName()))
 		}
 		return c.may(authorizer.AlterConfigs, authorizer.Cluster())
 	})

@@ -6,7 +6,7 @@ import "time"
 // Kafka's except for MembersMax.
 type Limits struct {
 	// SessionMin and SessionMax bound the session timeout that a member may ask for (group.min.session.timeout.ms,
-	// group.max.session.timeout.ms). Default 6 s and 30 minutes.
+	// group.max.session.timeout.ms). Default 6 s and 30 minutes; a SessionMin of -1 allows 0.
 	SessionMin, SessionMax time.Duration
 	// InitialRebalanceDelay is how long the first member of an empty group waits for others
 	// (group.initial.rebalance.delay.ms, KIP-134). Default 3 s; a negative value disables the delay.

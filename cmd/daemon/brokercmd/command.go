@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"path/filepath"
 	"slices"
@@ -158,10 +159,13 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 	return out
 }
 
-// groupLimits converts the consumer group settings. A delay of 0 becomes -1, because state.Limits treats 0 as unset.
+// groupLimits converts the consumer group settings. A time of 0 becomes -1, because state.Limits treats 0 as unset.
 func groupLimits(g config.Groups) state.Limits {
 	if g.InitialRebalanceDelay == 0 {
 		g.InitialRebalanceDelay = -1
+	}
+	if g.SessionMin == 0 {
+		g.SessionMin = -1
 	}
 	return state.Limits{
 		SessionMin: g.SessionMin, SessionMax: g.SessionMax, InitialRebalanceDelay: g.InitialRebalanceDelay, MembersMax: int(g.MembersMax),
@@ -214,6 +218,7 @@ func topicDefaults(cfg *config.Broker) topicconfig.Static {
 		}
 	}
 	defaults := topicconfig.Static{}
+	maps.Copy(defaults, cfg.GroupDefaults)
 	for _, key := range topicconfig.ServerKeys() {
 		if value, given := values[key.ServerName]; given && (value != "" || key.Validate("") == nil) {
 			defaults[key.ServerName] = value

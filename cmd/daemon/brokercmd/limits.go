@@ -18,7 +18,7 @@ func serverLimits(cfg *config.Broker) kafka.Limits {
 		ConnectionsPerAddressMax: cmp.Or(l.ConnectionsPerAddress, -1), // 0 would select the server's default
 		ConnectionsByAddress:     l.ConnectionsByAddress,
 		RequestBytesMax:          int(cfg.RequestBytesMax), InFlightBytesMax: l.QueuedRequestBytes, IdleTimeout: cfg.ConnectionIdleMax,
-		QuotaWindow: l.QuotaWindow, QuotaBurst: l.QuotaBurst,
+		QuotaWindow: l.QuotaWindow, QuotaBurst: l.QuotaBurst, FetchBytesMax: min(l.FetchBytes, kafka.FetchBytesMax),
 	}
 	for name, own := range l.Listeners {
 		out.Listeners[name] = kafka.ListenerLimits(own)
@@ -42,6 +42,7 @@ func checkMemory(cfg *config.Broker, memoryLimit int64) (warnings []string, err 
 	}{
 		{"socket.request.max.bytes", int64(cfg.RequestBytesMax), budgets.Requests},
 		{"queued.max.request.bytes", cfg.Limits.QueuedRequestBytes, budgets.Requests},
+		{"fetch.max.bytes", int64(cfg.Limits.FetchBytes), kafka.FetchBytesMax},
 		{"log.cleaner.dedupe.buffer.size", cfg.CleanMemory, budgets.Cleaner},
 	} {
 		if l.asked > l.bound && cfg.Values.Source(l.key).Kind != config.SourceDefault {

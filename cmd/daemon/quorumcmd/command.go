@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"runtime/debug"
@@ -163,6 +164,7 @@ func defaults(cfg *config.Quorum) controller.Defaults {
 	d.Tokens = controller.TokenDefaults{SecretKey: fsm.Secret(cfg.Tokens.SecretKey), MaxLifetime: cfg.Tokens.MaxLifetime, Expiry: cfg.Tokens.Expiry}
 	d.CreateTopicPolicy = topicPolicy(cfg.Policy)
 	d.Topics = topicconfig.Static{}
+	maps.Copy(d.Topics, cfg.GroupDefaults)
 	values := make(map[string]string)
 	for _, v := range cfg.Values.All() {
 		values[v.Key.Name] = v.Text

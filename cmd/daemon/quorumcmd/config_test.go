@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,7 +65,7 @@ func TestEveryKeyOfTheBrokersTakesEffectOrIsNamedInAWarning(t *testing.T) {
 		}
 		node := nodeConfig(cfg, nil, nil)
 		maps.DeleteFunc(node.Defaults.Topics, func(key, _ string) bool { // the controller only describes the other defaults
-			return key != topicconfig.MinInSyncReplicas && key != topicconfig.UncleanLeaderElectionEnable
+			return key != topicconfig.MinInSyncReplicas && key != topicconfig.UncleanLeaderElectionEnable && !strings.HasPrefix(key, "group.")
 		})
 		return []any{node, cfg.Listener, cfg.ControllerTLS, cfg.AdminListeners, cfg.AdminAccess, cfg.Logging, cfg.RefusalStay}, cfg.Warnings, nil
 	})

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -14,7 +15,7 @@ import (
 // configCommand groups the commands for node configuration and for dynamic configs. check and print have one subcommand
 // per role, because the roles have different flags.
 func configCommand() *cobra.Command {
-	cmd := parentCommand("config", "Check a node's configuration, or change topic and broker configs")
+	cmd := parentCommand("config", "Check a node's configuration, or change topic, group and broker configs")
 	check := parentCommand("check", "Validate a node's configuration without starting the node")
 	show := parentCommand("print", "Print every config key of a node with its value and source")
 	for _, role := range []config.Role{config.RoleQuorum, config.RoleBroker} {
@@ -31,7 +32,7 @@ func configVerbs() []*cobra.Command {
 	return []*cobra.Command{configGet(), configChange("set", "KEY=VALUE..."), configChange("unset", "KEY...")}
 }
 
-// configTarget is a config resource: a topic, a broker, or the cluster-wide defaults.
+// configTarget is a config resource: a topic, a group, a broker, or the cluster-wide defaults.
 type configTarget struct {
 	kind metadatav1.ConfigResourceType
 	name string
@@ -39,9 +40,9 @@ type configTarget struct {
 	rest []string
 }
 
-// parseTarget reads "topic NAME ...", "broker ID ..." or "cluster ...".
+// parseTarget reads "topic NAME ...", "group ID ...", "broker ID ..." or "cluster ...".
 func parseTarget(args []string) (configTarget, error) {
-	const usage = "specify topic NAME, broker ID or cluster"
+	const usage = "specify topic NAME, group ID, broker ID or cluster"
 	if len(args) == 0 {
 		return configTarget{}, exit.Usage(usage, "missing resource")
 	}
@@ -56,6 +57,8 @@ func parseTarget(args []string) (configTarget, error) {
 		return configTarget{}, exit.Usage(usage, "missing name or id after %s", args[0])
 	case args[0] == "topic":
 		return configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, name: args[1], rest: args[2:]}, nil
+	case args[0] == "group":
+		return configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_GROUP, name: args[1], rest: args[2:]}, nil
 	case args[0] == "broker":
 		if _, err := parseBroker(args[1]); err != nil {
 			return configTarget{}, err
@@ -65,39 +68,31 @@ func parseTarget(args []string) (configTarget, error) {
 	return configTarget{}, exit.Usage(usage, "unknown resource type %q", args[0])
 }
 
-func (t configTarget) String() string {
-	switch {
-	case t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
-		return "topic " + t.name
-	case t.name == "":
-		return "cluster"
-	}
-	return "broker " + t.name
+func (t configTarget) resource() fsm.ConfigResource {
+	return fsm.ConfigResource{Type: t.kind, Name: t.name}
 }
+
+func (t configTarget) String() string { return t.resource().String() }
 
 // lookup reports whether the key is valid for this type of resource.
 func (t configTarget) lookup(key string) (known bool) {
-	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
-		_, known = topicconfig.Lookup(key)
-	} else {
-		_, known = topicconfig.LookupServer(key)
-	}
+	_, known = topicconfig.SchemaOf(t.resource()).Lookup(key)
 	return known
 }
 
 // unknownKey returns the usage error for an invalid key.
 func (t configTarget) unknownKey(key string) error {
-	refused := topicconfig.ValidateServer(key, "")
-	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
-		refused = topicconfig.Validate(key, "")
-	}
-	return exit.Usage(t.keysFix(), "%s: %v", t, refused)
+	return exit.Usage(t.keysFix(), "%s: %v", t, topicconfig.SchemaOf(t.resource()).Validate(key, ""))
 }
 
 // keysFix suggests the command that lists the valid keys.
 func (t configTarget) keysFix() string {
-	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
-		return "`skiff config get topic NAME` shows the keys and their values"
+	resource := "broker ID"
+	switch t.resource() {
+	case fsm.TopicResource(t.name):
+		resource = "topic NAME"
+	case fsm.GroupResource(t.name):
+		resource = "group ID"
 	}
-	return "`skiff config get broker ID` shows the keys and their values"
+	return "`skiff config get " + resource + "` shows the keys and their values"
 }

@@ -7,9 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -25,7 +27,7 @@ type configValue struct {
 
 func configGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "get topic NAME|broker ID|cluster [KEY...]", Short: "Show the effective configs of a topic, a broker or the cluster",
+		Use: "get topic NAME|group ID|broker ID|cluster [KEY...]", Short: "Show the effective configs of a topic, a group, a broker or the cluster",
 		Args: func(_ *cobra.Command, args []string) error {
 			_, err := parseTarget(args)
 			return err
@@ -41,9 +43,12 @@ func configGet() *cobra.Command {
 		if f.asOf != "" {
 			return f.configAsOf(cmd, target)
 		}
-		return f.kafkaReads(cmd, func(ctx context.Context, admin *kadm.Client) error {
-			described, err := target.describe(ctx, admin)
-			if err != nil {
+		return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+			var described kadm.ResourceConfig
+			if err := admin.ReadCurrent(ctx, func() (err error) {
+				described, err = target.describe(ctx, admin)
+				return err
+			}); err != nil {
 				return err
 			}
 			if described.Err != nil {
@@ -84,13 +89,15 @@ func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
 	if err != nil {
 		return err
 	}
-	own, source := fsm.ConfigResource{Type: target.kind, Name: target.name}, kmsg.ConfigSourceDynamicBrokerConfig
+	own, source := target.resource(), kmsg.ConfigSourceDynamicBrokerConfig
 	switch {
 	case target.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
 		if _, ok := img.TopicByName(target.name); !ok {
 			return missingAsOf(img, target.name)
 		}
 		source = kmsg.ConfigSourceDynamicTopicConfig
+	case own == fsm.GroupResource(target.name):
+		source = kmsg.ConfigSourceGroupConfig
 	case target.name == "":
 		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}
@@ -117,16 +124,18 @@ func inherited(img *fsm.Image, broker fsm.ConfigResource) []configValue {
 }
 
 // describe sends DescribeConfigs for the resource.
-func (t configTarget) describe(ctx context.Context, admin *kadm.Client) (kadm.ResourceConfig, error) {
+func (t configTarget) describe(ctx context.Context, admin *inspect.Admin) (kadm.ResourceConfig, error) {
 	var results kadm.ResourceConfigs
 	var err error
 	switch {
 	case t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
 		results, err = admin.DescribeTopicConfigs(ctx, t.name)
+	case t.resource() == fsm.GroupResource(t.name):
+		results, err = describeGroupConfigs(ctx, admin.Kafka, t.name)
 	case t.name == "":
 		results, err = admin.DescribeBrokerConfigs(ctx)
 	default:
-		results, err = describeBrokerConfigs(ctx, admin, t.name)
+		results, err = describeBrokerConfigs(ctx, admin.Client, t.name)
 	}
 	if err != nil {
 		return kadm.ResourceConfig{}, err
@@ -135,6 +144,24 @@ func (t configTarget) describe(ctx context.Context, admin *kadm.Client) (kadm.Re
 		return kadm.ResourceConfig{}, fmt.Errorf("got %d results for %s, want 1", len(results), t)
 	}
 	return results[0], nil
+}
+
+// describeGroupConfigs is like kadm's DescribeTopicConfigs for a group.
+func describeGroupConfigs(ctx context.Context, cl kmsg.Requestor, id string) (results kadm.ResourceConfigs, _ error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: id}}
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range resp.Resources {
+		result := kadm.ResourceConfig{Name: r.ResourceName, Err: kerr.ErrorForCode(r.ErrorCode)}
+		for _, c := range r.Configs {
+			result.Configs = append(result.Configs, kadm.Config{Key: c.Name, Value: c.Value, Source: c.Source})
+		}
+		results = append(results, result)
+	}
+	return results, nil
 }
 
 // describeBrokerConfigs queries the broker itself, because the result includes values from its local file.

@@ -13,7 +13,6 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -32,7 +31,7 @@ func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []stri
 		return err
 	}
 	for _, key := range unknown {
-		if _, set := img.ConfigValue(fsm.ConfigResource{Type: target.kind, Name: target.name}, key); !set {
+		if _, set := img.ConfigValue(target.resource(), key); !set {
 			return target.unknownKey(key)
 		}
 	}
@@ -43,8 +42,8 @@ func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []stri
 func configChange(verb, what string) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use:   verb + " topic NAME|broker ID|cluster " + what,
-		Short: map[string]string{"set": "Set configs of a topic, a broker or the cluster", "unset": "Reset configs of a topic, a broker or the cluster to their defaults"}[verb],
+		Use:   verb + " topic NAME|group ID|broker ID|cluster " + what,
+		Short: map[string]string{"set": "Set configs of a topic, a group, a broker or the cluster", "unset": "Reset configs of a topic, a group, a broker or the cluster to their defaults"}[verb],
 		Args: func(cmd *cobra.Command, args []string) error {
 			target, err := parseTarget(args)
 			if err == nil && len(target.rest) == 0 {
@@ -56,7 +55,7 @@ func configChange(verb, what string) *cobra.Command {
 			return err
 		},
 		Example: map[string]string{
-			"set":   "  skiff config set topic orders retention.ms=86400000\n  skiff config set cluster log.retention.ms=86400000 --dry-run",
+			"set":   "  skiff config set topic orders retention.ms=86400000\n  skiff config set group billing consumer.session.timeout.ms=60000\n  skiff config set cluster log.retention.ms=86400000 --dry-run",
 			"unset": "  skiff config unset topic orders retention.ms",
 		}[verb],
 	}
@@ -147,20 +146,17 @@ func (t configTarget) warnings(changes []*controllerv1.ConfigChange) []string {
 	for _, c := range changes {
 		configs[c.GetKey()] = c.Value
 	}
-	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
-		return configWarnings(topicconfig.Lookup, configs)
-	}
-	return configWarnings(topicconfig.LookupServer, configs)
+	return configWarnings(topicconfig.SchemaOf(t.resource()).Lookup, configs)
 }
 
 // item converts the controller's result for the resource, and adds a next step to errors.
 func (t configTarget) item(err *controllerv1.Error) itemOutcome {
 	changed := item(t.String(), err)
-	switch {
-	case err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
+	switch code := err.GetCode(); {
+	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
 		changed.fix = t.keysFix()
-	case err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST && t.kind != metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC && t.name != "":
-		changed.fix = "`skiff broker list` shows the broker ids; `skiff config set cluster KEY=VALUE` applies to all brokers"
+	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST && t.resource() == fsm.BrokerResource(t.name):
+		changed.fix = t.keysFix() + "; `skiff broker list` shows the broker ids; `skiff config set cluster KEY=VALUE` applies to all brokers"
 	}
 	return changed
 }

@@ -82,19 +82,22 @@ const (
 	ConfigResourceType_CONFIG_RESOURCE_TYPE_UNSPECIFIED ConfigResourceType = 0
 	ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC       ConfigResourceType = 2
 	ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER      ConfigResourceType = 4
+	ConfigResourceType_CONFIG_RESOURCE_TYPE_GROUP       ConfigResourceType = 32
 )
 
 // Enum value maps for ConfigResourceType.
 var (
 	ConfigResourceType_name = map[int32]string{
-		0: "CONFIG_RESOURCE_TYPE_UNSPECIFIED",
-		2: "CONFIG_RESOURCE_TYPE_TOPIC",
-		4: "CONFIG_RESOURCE_TYPE_BROKER",
+		0:  "CONFIG_RESOURCE_TYPE_UNSPECIFIED",
+		2:  "CONFIG_RESOURCE_TYPE_TOPIC",
+		4:  "CONFIG_RESOURCE_TYPE_BROKER",
+		32: "CONFIG_RESOURCE_TYPE_GROUP",
 	}
 	ConfigResourceType_value = map[string]int32{
 		"CONFIG_RESOURCE_TYPE_UNSPECIFIED": 0,
 		"CONFIG_RESOURCE_TYPE_TOPIC":       2,
 		"CONFIG_RESOURCE_TYPE_BROKER":      4,
+		"CONFIG_RESOURCE_TYPE_GROUP":       32,
 	}
 )
 
@@ -2010,7 +2013,7 @@ type Config struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// resource_type of the resource.
 	ResourceType ConfigResourceType `protobuf:"varint,1,opt,name=resource_type,json=resourceType,proto3,enum=metadata.v1.ConfigResourceType" json:"resource_type,omitempty"`
-	// resource_name is a topic's name, a broker's id, or empty for the cluster's default.
+	// resource_name is a topic's name, a group's id, a broker's id, or empty for the cluster's default.
 	ResourceName string `protobuf:"bytes,2,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
 	// key is the Kafka config name.
 	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
@@ -3863,11 +3866,12 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"BrokerHold\x12\x1b\n" +
 	"\x17BROKER_HOLD_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13BROKER_HOLD_DRAINED\x10\x01\x12\x16\n" +
-	"\x12BROKER_HOLD_FENCED\x10\x02*{\n" +
+	"\x12BROKER_HOLD_FENCED\x10\x02*\x9b\x01\n" +
 	"\x12ConfigResourceType\x12$\n" +
 	" CONFIG_RESOURCE_TYPE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONFIG_RESOURCE_TYPE_TOPIC\x10\x02\x12\x1f\n" +
-	"\x1bCONFIG_RESOURCE_TYPE_BROKER\x10\x04B7Z5github.com/skiffmq/skiff/proto/metadata/v1;metadatav1b\x06proto3"
+	"\x1bCONFIG_RESOURCE_TYPE_BROKER\x10\x04\x12\x1e\n" +
+	"\x1aCONFIG_RESOURCE_TYPE_GROUP\x10 B7Z5github.com/skiffmq/skiff/proto/metadata/v1;metadatav1b\x06proto3"
 
 var (
 	file_metadata_v1_record_proto_rawDescOnce sync.Once
