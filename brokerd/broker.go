@@ -237,7 +237,7 @@ func (b *Broker) assemble() (err error) {
 	}
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
-		Replicas: b.replicas, StoredLevel: b.level.Load, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client,
+		Replicas: b.replicas, StoredLevel: b.level.Load, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
 		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})

@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
@@ -31,7 +31,8 @@ import (
 // By version:
 //
 //   - 6 adds KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER instead.
-//   - 10 allows zstd. Older clients get UNSUPPORTED_COMPRESSION_TYPE for such batches.
+//   - 10 allows zstd. Older clients get UNSUPPORTED_COMPRESSION_TYPE if the topic has compression.type=zstd.
+//     Otherwise they get whatever the producers sent, as in Kafka.
 //   - 13 identifies topics by id (KIP-516), so a consumer gets UNKNOWN_TOPIC_ID if its topic was re-created.
 //   - 15 adds the follower's broker epoch (KIP-903). Unlike Kafka, Skiff requires it, because a stale follower could
 //     otherwise raise the high watermark (I19).
@@ -196,6 +197,9 @@ func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetch
 	var asked []fetchSlot
 	for _, slot := range slots {
 		id, code := slot.find(find, req.Version)
+		if code == 0 && req.Version < zstdFetchVersion && s.asksForZstd(find.img, slot.topic.Topic) {
+			code = kerr.UnsupportedCompressionType.Code
+		}
 		if code != 0 {
 			slot.fail(code)
 			ask.MaxWait = 0 // report errors at once; the sender's metadata may be newer than ours
@@ -288,10 +292,6 @@ func (s *Server) fillFetched(out *kmsg.FetchResponseTopicPartition, r replica.Fe
 		out.DivergingEpoch.Epoch, out.DivergingEpoch.EndOffset = r.Diverging.Epoch, r.Diverging.EndOffset
 		return
 	}
-	if version < zstdFetchVersion && holdsZstd(r.Records) {
-		out.ErrorCode = kerr.UnsupportedCompressionType.Code
-		return
-	}
 	if len(r.Records) > 0 {
 		out.RecordBatches = r.Records
 	}
@@ -309,19 +309,10 @@ func fetchCode(code, version int16) int16 {
 	return code
 }
 
-// holdsZstd reports whether any of the batches is compressed with zstd.
-func holdsZstd(batches []byte) bool {
-	for len(batches) > 0 {
-		h, err := recordbatch.Parse(batches)
-		if err != nil || h.Size() > int64(len(batches)) {
-			return false // the client will detect the corrupt batch
-		}
-		if h.Codec() == recordbatch.CodecZstd {
-			return true
-		}
-		batches = batches[h.Size():]
-	}
-	return false
+// asksForZstd reports whether a topic has compression.type=zstd.
+func (s *Server) asksForZstd(img *fsm.Image, topic string) bool {
+	v, _ := topicconfig.Effective(img, s.config.Static, topic, topicconfig.CompressionType)
+	return v.Value == "zstd"
 }
 
 // untilDraining returns a context that is also canceled when shutdown begins, so that long polls return early.

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// ListOffsets, key 2, versions 1 to 10: returns the offset of the first record at or after a timestamp, or -1 if no
+// ListOffsets, key 2, versions 1 to 11: returns the offset of the first record at or after a timestamp, or -1 if no
 // record matches. Negative timestamps are special:
 //
 //	-1  the high watermark, or the last stable offset with read_committed
@@ -19,13 +19,16 @@ import (
 //	-3  the record with the largest timestamp (from version 7)
 //	-4  the earliest local offset (from version 8); without tiered storage, the same as -2
 //	-5  the latest tiered offset (from version 9); without tiered storage, always -1
+//	-6  the earliest offset that awaits its upload (from version 11); without tiered storage, always -1
 //
 // Other negative values get UNSUPPORTED_VERSION, and a duplicate partition gets INVALID_REQUEST. A new leader returns
 // OFFSET_NOT_AVAILABLE until its high watermark has caught up (KIP-207), or LEADER_NOT_AVAILABLE before version 5.
+//
+// With the replica id -2, any replica responds about its own log, up to its log end offset.
 var listOffsetsAPI = api{
 	key:        2,
-	advertised: versions(1, 10),
-	served:     versions(1, 10),
+	advertised: versions(1, 11),
+	served:     versions(1, 11),
 	early:      true,
 	guard:      guard{topics: authorizer.Describe},
 	handle:     handled((*Server).listOffsets),
@@ -36,7 +39,12 @@ const (
 	timestampEarliestLocal = -4
 	// timestampLatestTiered asks for the latest offset in tiered storage (KIP-1005).
 	timestampLatestTiered = -5
+	// timestampPendingUpload asks for the earliest offset that is not yet in tiered storage (KIP-1023).
+	timestampPendingUpload = -6
 )
+
+// debugReplicaID is the replica id of tools that compare replicas.
+const debugReplicaID = -2
 
 const (
 	// maxTimestampVersion is the first version that supports the timestamp -3 (KIP-734).
@@ -45,6 +53,8 @@ const (
 	earliestLocalVersion = 8
 	// latestTieredVersion is the first version that supports [timestampLatestTiered].
 	latestTieredVersion = 9
+	// pendingUploadVersion is the first version that supports [timestampPendingUpload].
+	pendingUploadVersion = 11
 	// offsetNotAvailableVersion is the first version that supports OFFSET_NOT_AVAILABLE.
 	offsetNotAvailableVersion = 5
 )
@@ -92,7 +102,8 @@ func (s *Server) listOffset(find finder, req *kmsg.ListOffsetsRequest, topic str
 	found, err := s.config.Replicas.ListOffset(id, replica.ListOffsetQuery{
 		CurrentLeaderEpoch: p.CurrentLeaderEpoch,
 		Timestamp:          withoutTiers(p.Timestamp),
-		ReadCommitted:      req.IsolationLevel == 1,
+		ReadCommitted:      req.IsolationLevel == 1 && req.ReplicaID != debugReplicaID,
+		Debug:              req.ReplicaID == debugReplicaID,
 	})
 	if err != nil {
 		out.ErrorCode = s.code(err)
@@ -101,7 +112,7 @@ func (s *Server) listOffset(find finder, req *kmsg.ListOffsetsRequest, topic str
 		}
 		return
 	}
-	if p.Timestamp != timestampLatestTiered {
+	if p.Timestamp > timestampLatestTiered {
 		out.Offset, out.Timestamp, out.LeaderEpoch = found.Offset, found.Timestamp, found.LeaderEpoch
 	}
 }
@@ -115,14 +126,16 @@ func knowsTimestamp(timestamp int64, version int16) bool {
 		return version >= earliestLocalVersion
 	case timestampLatestTiered:
 		return version >= latestTieredVersion
+	case timestampPendingUpload:
+		return version >= pendingUploadVersion
 	}
 	return timestamp >= replica.TimestampEarliest
 }
 
-// withoutTiers replaces the tiered storage timestamps with ordinary ones. For [timestampLatestTiered], the lookup only
+// withoutTiers replaces the tiered storage timestamps with ordinary ones. For those that have no offset, the lookup only
 // verifies that this broker is the leader.
 func withoutTiers(timestamp int64) int64 {
-	if timestamp == timestampEarliestLocal || timestamp == timestampLatestTiered {
+	if timestamp <= timestampEarliestLocal {
 		return replica.TimestampEarliest
 	}
 	return timestamp

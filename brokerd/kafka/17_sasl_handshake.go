@@ -30,7 +30,7 @@ func (s *Server) saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandsha
 	session := &c.conn.sasl
 	open := session.login.Load() != nil
 	mayRenew := req.Version > 0 && !session.ends.IsZero() && time.Since(session.renewed) >= reauthenticationInterval
-	if !c.conn.usesSASL() || open && !mayRenew {
+	if !c.conn.usesSASL() || open && !mayRenew || session.failure != nil {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 		return resp, nil
 	}

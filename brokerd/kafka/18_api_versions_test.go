@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"encoding/binary"
+	"errors"
 	"net"
 	"os"
 	"regexp"
@@ -83,7 +84,7 @@ func TestNeverAdvertised(t *testing.T) {
 // A future client sends an unknown version with a body that cannot be parsed. It must get a version 0 response with
 // UNSUPPORTED_VERSION and the full list (KIP-511).
 func TestApiVersionsOfTheFuture(t *testing.T) {
-	for _, version := range []int16{5, 9, 32767, -1} {
+	for _, version := range []int16{6, 9, 32767, -1} {
 		ts := newTestServer(t, nil)
 		c := ts.pipe("PLAINTEXT")
 		body := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
@@ -98,6 +99,25 @@ func TestApiVersionsOfTheFuture(t *testing.T) {
 		readRaw(t, c, resp, 78)
 		if resp.ErrorCode != 0 {
 			t.Fatalf("v0 afterwards: error %d", resp.ErrorCode)
+		}
+	}
+}
+
+func TestApiVersionsChecksTheExpectedBroker(t *testing.T) {
+	ts := newUnopenedServer(t, nil)
+	own, other := new(uuid(0xc1).String()), new(uuid(0xc2).String())
+	for _, row := range []struct {
+		cluster *string
+		node    int32
+		want    error
+	}{
+		{nil, -1, nil}, {own, 1, nil}, {own, -1, kerr.InvalidRequest}, {nil, 1, kerr.InvalidRequest},
+		{own, 2, kerr.RebootstrapRequired}, {other, 1, kerr.RebootstrapRequired},
+	} {
+		req := &kmsg.ApiVersionsRequest{ClientSoftwareName: "a", ClientSoftwareVersion: "1", ClusterID: row.cluster, NodeID: row.node}
+		resp := ask[*kmsg.ApiVersionsResponse](t, ts, req, 5)
+		if err := kerr.ErrorForCode(resp.ErrorCode); !errors.Is(err, row.want) || (len(resp.ApiKeys) > 0) != (err == nil) {
+			t.Errorf("%+v: %v with %d keys", row, err, len(resp.ApiKeys))
 		}
 	}
 }

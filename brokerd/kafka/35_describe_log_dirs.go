@@ -11,13 +11,13 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// DescribeLogDirs, key 35, versions 1 to 4: returns this broker's log directories with their replica sizes and disk
+// DescribeLogDirs, key 35, versions 1 to 5: returns this broker's log directories with their replica sizes and disk
 // space. An offline directory gets KAFKA_STORAGE_ERROR. A null topic list means all topics. IsFuture is never set,
-// because Skiff does not move replicas between directories.
+// because Skiff does not move replicas between directories. Version 5 reports cordoned directories (KIP-1066).
 var describeLogDirsAPI = api{
 	key:        35,
-	advertised: versions(1, 4),
-	served:     versions(1, 4),
+	advertised: versions(1, 5),
+	served:     versions(1, 5),
 	listing:    true,
 	guard:      guardCluster(authorizer.Describe, denyDescribeLogDirs),
 	handle:     handled((*Server).describeLogDirs),
@@ -38,7 +38,7 @@ func (s *Server) describeLogDir(dir replica.LogDir, req *kmsg.DescribeLogDirsReq
 	if out.ErrorCode = s.code(dir.Err); dir.Err != nil {
 		return out
 	}
-	out.TotalBytes, out.UsableBytes = dir.TotalBytes, dir.UsableBytes
+	out.TotalBytes, out.UsableBytes, out.IsCordoned = dir.TotalBytes, dir.UsableBytes, dir.Cordoned
 	for _, r := range dir.Replicas { // sorted by topic
 		if !wanted(req, r) {
 			continue

@@ -8,11 +8,12 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// DeleteGroups, key 42, versions 0 to 2: deletes empty groups and their committed offsets.
+// DeleteGroups, key 42, versions 0 to 3: deletes empty groups and their committed offsets. The error message of
+// version 3 stays null, because each error code has only one cause.
 var deleteGroupsAPI = api{
 	key:        42,
-	advertised: versions(0, 2),
-	served:     versions(0, 2),
+	advertised: versions(0, 3),
+	served:     versions(0, 3),
 	alters:     true,
 	guard:      guard{groups: authorizer.Delete},
 	handle:     handled((*Server).deleteGroups),

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
@@ -20,37 +19,46 @@ var offsetDeleteAPI = api{
 	handle:     handled((*Server).offsetDelete),
 }
 
-// offsetDelete passes only existing topics to the coordinator. Offsets of deleted topics are already hidden and will
-// expire.
+// offsetDelete passes only existing partitions to the coordinator. Offsets of deleted topics are already hidden and
+// will expire.
 func (s *Server) offsetDelete(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) (kmsg.Response, error) {
 	if !c.authorizeGroup(req.Group) {
 		return groupDenied(req), nil
 	}
-	img := s.config.Image()
+	find := finder{img: s.config.Image(), call: c}
 	known := *req
 	known.Topics = nil
 	var failed []kmsg.OffsetDeleteResponseTopic
 	for _, t := range req.Topics {
-		switch {
-		case !c.authorizeTopic(t.Topic):
-			failed = append(failed, offsetsNotDeleted(t, kerr.TopicAuthorizationFailed))
-		case topicID(img, t.Topic).IsZero():
-			failed = append(failed, offsetsNotDeleted(t, kerr.UnknownTopicOrPartition))
-		default:
-			known.Topics = append(known.Topics, t)
+		found, missing := kmsg.OffsetDeleteRequestTopic{Topic: t.Topic}, kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			if _, code := find.byName(t.Topic, p.Partition); code != 0 {
+				missing.Partitions = append(missing.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+			} else {
+				found.Partitions = append(found.Partitions, p)
+			}
 		}
+		if len(found.Partitions) > 0 {
+			known.Topics = append(known.Topics, found)
+		}
+		failed = append(failed, missing)
 	}
 	resp := s.authorizedGroupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetDeleteResponse)
 	if resp.ErrorCode == 0 {
-		resp.Topics = append(resp.Topics, failed...)
+		resp.Topics = mergeOffsetDeletes(append(resp.Topics, failed...))
 	}
 	return resp, nil
 }
 
-func offsetsNotDeleted(t kmsg.OffsetDeleteRequestTopic, err *kerr.Error) kmsg.OffsetDeleteResponseTopic {
-	out := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
-	for _, p := range t.Partitions {
-		out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: err.Code})
+// mergeOffsetDeletes joins the entries of each topic, because Java's client reads only one.
+func mergeOffsetDeletes(topics []kmsg.OffsetDeleteResponseTopic) (merged []kmsg.OffsetDeleteResponseTopic) {
+	index := map[string]int{}
+	for _, t := range topics {
+		if i, ok := index[t.Topic]; ok {
+			merged[i].Partitions = append(merged[i].Partitions, t.Partitions...)
+		} else {
+			index[t.Topic], merged = len(merged), append(merged, t)
+		}
 	}
-	return out
+	return merged
 }

@@ -75,7 +75,7 @@ func (f *fakeAdmin) QuorumObservers(_ context.Context, address string) (*quorumv
 }
 
 func (f *fakeReplicas) LogDirs() []replica.LogDir {
-	dir := replica.LogDir{Path: "/data", TotalBytes: 100, UsableBytes: 40}
+	dir := replica.LogDir{Path: "/data", TotalBytes: 100, UsableBytes: 40, Cordoned: true}
 	for i := range int32(2) {
 		dir.Replicas = append(dir.Replicas, replica.Held{ID: fsm.PartitionID{Topic: uuid(7), Partition: i}, Topic: "foo", SizeBytes: int64(10 + i), Lag: int64(i)})
 	}
@@ -283,12 +283,12 @@ func TestDescribeLogDirsTellsSizes(t *testing.T) {
 	m := kmsg.NewDescribeLogDirsRequestTopic()
 	m.Topic, m.Partitions = "foo", []int32{1}
 	req.Topics = append(req.Topics, m)
-	resp := ask[*kmsg.DescribeLogDirsResponse](t, ts, req, 4)
+	resp := ask[*kmsg.DescribeLogDirsResponse](t, ts, req, 5)
 	d := resp.Dirs[0]
 	if gone := resp.Dirs[1]; len(resp.Dirs) != 2 || gone.Dir != "/gone" || gone.ErrorCode != kerr.KafkaStorageError.Code || gone.TotalBytes != -1 || len(gone.Topics) != 0 {
 		t.Fatalf("answered %+v", resp)
 	}
-	if d.Dir != "/data" || d.TotalBytes != 100 || d.UsableBytes != 40 || len(d.Topics) != 1 || len(d.Topics[0].Partitions) != 1 {
+	if d.Dir != "/data" || d.TotalBytes != 100 || d.UsableBytes != 40 || !d.IsCordoned || len(d.Topics) != 1 || len(d.Topics[0].Partitions) != 1 {
 		t.Fatalf("answered %+v", resp)
 	}
 	if p := d.Topics[0].Partitions[0]; p.Partition != 1 || p.Size != 11 || p.OffsetLag != 1 || p.IsFuture {
@@ -323,7 +323,7 @@ func TestDescribeQuorumAsksEveryNode(t *testing.T) {
 	req.Topics = append(req.Topics, m)
 	resp := ask[*kmsg.DescribeQuorumResponse](t, ts, req, 2)
 	p := resp.Topics[0].Partitions[0]
-	if p.ErrorCode != 0 || p.LeaderID != 101 || p.LeaderEpoch != 7 || p.HighWatermark != 50 || len(p.CurrentVoters) != 3 || len(resp.Nodes) != 3 {
+	if p.ErrorCode != 0 || p.ErrorMessage == nil || p.LeaderID != 101 || p.LeaderEpoch != 7 || p.HighWatermark != 50 || len(p.CurrentVoters) != 3 || len(resp.Nodes) != 3 {
 		t.Fatalf("answered %+v", resp)
 	}
 	var ends []int64

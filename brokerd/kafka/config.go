@@ -21,6 +21,8 @@ import (
 type Config struct {
 	// NodeID is the broker id of this broker.
 	NodeID int32
+	// ClusterID returns the id of the cluster, or "" if this broker has never reached a quorum.
+	ClusterID func() string
 	// BrokerEpoch returns the epoch of this broker's registration, -1 before it is registered.
 	BrokerEpoch func() int64
 	// Image returns the broker's current metadata. It is not called before [Server.Open].
@@ -49,7 +51,7 @@ type Config struct {
 	// AutoCreateTopics lets clients create topics by asking for their metadata (Kafka's auto.create.topics.enable).
 	AutoCreateTopics bool
 	AutoCreated      TopicDefaults
-	// Static holds the topic config defaults from the broker's configuration.
+	// Static holds the defaults of topic and group configs from the broker's configuration.
 	Static topicconfig.Static
 	// Limits bounds the connections and memory that clients can use.
 	Limits Limits
@@ -113,6 +115,8 @@ type Controller interface {
 func (c *Config) check() error {
 	missing := ""
 	switch {
+	case c.ClusterID == nil:
+		missing = "ClusterID"
 	case c.BrokerEpoch == nil:
 		missing = "BrokerEpoch"
 	case c.Image == nil:

@@ -208,6 +208,12 @@ func TestOffsetsBelongToATopicID(t *testing.T) {
 		}
 		checkOffsets(t, ts, offset)
 	})
+	deleted := ask[*kmsg.OffsetDeleteResponse](t, ts, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{
+		{Topic: "foo", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 2}, {Partition: 0}}},
+	}}, 0)
+	if got := fmt.Sprint(deleted.Topics); got != "[{foo [{0 0} {2 3}]}]" {
+		t.Errorf("OffsetDelete of a partition that the topic lacks: %s", got)
+	}
 	old, _ := ts.image().TopicByName("foo")
 	ts.setImage(withoutTopic(t, ts.image(), old.ID()))
 	checkOffsets(t, ts, -1)

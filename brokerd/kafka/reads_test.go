@@ -49,6 +49,19 @@ func TestListOffsetsAnswers(t *testing.T) {
 	})
 }
 
+func TestListOffsetsOfADebuggingTool(t *testing.T) {
+	ts, req := newTestServer(t, nil), offsetsOf("foo", 0, -1)
+	for _, req.ReplicaID = range []int32{-2, -1, 2} {
+		ts.replicas.listOffset = func(_ fsm.PartitionID, q replica.ListOffsetQuery) (replica.ListOffsetResult, error) {
+			if q.Debug != (req.ReplicaID == -2) {
+				t.Errorf("replica id %d: %+v", req.ReplicaID, q)
+			}
+			return replica.ListOffsetResult{}, nil
+		}
+		ask[*kmsg.ListOffsetsResponse](t, ts, req, 11)
+	}
+}
+
 func TestListOffsetsErrors(t *testing.T) {
 	tests := map[string]struct {
 		req     *kmsg.ListOffsetsRequest
@@ -90,7 +103,7 @@ func TestListOffsetsErrors(t *testing.T) {
 
 // The responses must match Kafka without tiered storage.
 func TestListOffsetsWithoutTieredStorage(t *testing.T) {
-	for timestamp, want := range map[int64]string{-4: "offset 7, time -1, epoch 3", -5: "offset -1, time -1, epoch -1"} {
+	for timestamp, want := range map[int64]string{-4: "offset 7, time -1, epoch 3", -5: "offset -1, time -1, epoch -1", -6: "offset -1, time -1, epoch -1"} {
 		ts := newTestServer(t, nil)
 		ts.replicas.listOffset = func(_ fsm.PartitionID, q replica.ListOffsetQuery) (replica.ListOffsetResult, error) {
 			if q.Timestamp != replica.TimestampEarliest {
@@ -98,7 +111,7 @@ func TestListOffsetsWithoutTieredStorage(t *testing.T) {
 			}
 			return replica.ListOffsetResult{Offset: 7, Timestamp: -1, LeaderEpoch: 3}, nil
 		}
-		p := ask[*kmsg.ListOffsetsResponse](t, ts, offsetsOf("foo", 0, timestamp), 9).Topics[0].Partitions[0]
+		p := ask[*kmsg.ListOffsetsResponse](t, ts, offsetsOf("foo", 0, timestamp), 11).Topics[0].Partitions[0]
 		if got := fmt.Sprintf("offset %d, time %d, epoch %d", p.Offset, p.Timestamp, p.LeaderEpoch); got != want || p.ErrorCode != 0 {
 			t.Errorf("%d: %s, error %d, want %s", timestamp, got, p.ErrorCode, want)
 		}
@@ -258,7 +271,7 @@ func TestDescribeConfigs(t *testing.T) {
 			t.Fatalf("the protocol version of a broker is %+v, of the cluster's default %+v", version, got[6].Configs)
 		}
 		for i, want := range []int16{0, 0, 0, kerr.InvalidRequest.Code} { // loggers, client metrics, groups; one without a name
-			if r := got[7+i]; r.ErrorCode != want || len(r.Configs) > 0 {
+			if r := got[7+i]; r.ErrorCode != want || (len(r.Configs) > 0) != (i == 2) {
 				t.Errorf("%s %q: error %d, %d configs", r.ResourceType, r.ResourceName, r.ErrorCode, len(r.Configs))
 			}
 		}

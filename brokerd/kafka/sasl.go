@@ -17,7 +17,8 @@ import (
 )
 
 // saslSession is the state of a connection on a SASL listener. Until the session is open, only the requests in the
-// diagram are allowed. Any other closes the connection before its body is read.
+// diagram are allowed. Any other closes the connection before its body is read. ApiVersions and SaslHandshake during the
+// exchange get ILLEGAL_SASL_STATE first.
 //
 //	        ApiVersions (once)      SaslAuthenticate
 //	          +---+                    +---+
@@ -54,7 +55,10 @@ func (c *conn) admitSASL(header wire.RequestHeader, size int) error {
 	allowed := key == kmsg.SASLHandshake
 	switch {
 	case session.exchange != nil:
-		allowed = key == kmsg.SASLAuthenticate
+		if key == kmsg.ApiVersions || key == kmsg.SASLHandshake { // their handlers respond with ILLEGAL_SASL_STATE
+			session.failure = &authenticationError{"SASL", fmt.Errorf("unexpected %s request during the login", key.Name())}
+		}
+		allowed = key == kmsg.SASLAuthenticate || session.failure != nil
 	case session.login.Load() != nil:
 		if key == kmsg.SASLHandshake || session.ends.IsZero() || time.Now().Before(session.ends) {
 			return nil

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -114,7 +115,7 @@ func TestRequestsBeforeTheLoginCloseTheConnection(t *testing.T) {
 		ts.Open()
 		handshake := &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: sasl.Plain}
 		cases := [][]kmsg.Request{
-			{handshake, &kmsg.MetadataRequest{}}, {handshake, handshake}, {handshake, &kmsg.ApiVersionsRequest{}},
+			{handshake, &kmsg.MetadataRequest{}},
 			{&kmsg.ApiVersionsRequest{}, &kmsg.ApiVersionsRequest{}},
 			{handshake, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: make([]byte, 64<<10)}},
 		}
@@ -167,6 +168,26 @@ func TestFailedLoginsLookAlike(t *testing.T) {
 		}
 		if log := strings.Join(ts.logged.all(), ""); strings.Contains(log, "pencil") || strings.Count(log, "authentication failed") != 6 {
 			t.Errorf("want six failures and no password in the log:\n%s", log)
+		}
+	})
+}
+
+func TestOtherRequestsOfTheLoginEndAnExchange(t *testing.T) {
+	saslTest(t, 0, func(t *testing.T, ts *testServer) {
+		ts.Open()
+		handshake := &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: sasl.Plain}
+		for _, req := range []kmsg.Request{handshake, &kmsg.ApiVersionsRequest{}} {
+			c := ts.saslConn(nil)
+			if _, err := c.Request(t.Context(), handshake); err != nil {
+				t.Fatal(err)
+			}
+			resp, err := c.Request(t.Context(), req)
+			if err != nil || reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").Int() != int64(kerr.IllegalSaslState.Code) {
+				t.Errorf("%T: got %+v, %v", req, resp, err)
+			}
+			if _, err := c.Request(t.Context(), &kmsg.SASLAuthenticateRequest{}); err == nil {
+				t.Errorf("%T: the connection stayed open", req)
+			}
 		}
 	})
 }

@@ -384,6 +384,7 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 	)
 	config := Config{
 		NodeID:      1,
+		ClusterID:   uuid(0xc1).String,
 		BrokerEpoch: func() int64 { return 1 },
 		Image:       ts.image,
 		StoredLevel: func() int32 { return 0 },

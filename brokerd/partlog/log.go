@@ -130,6 +130,14 @@ func (l *Log) LatestEpoch() (int32, bool) {
 	return last.epoch, ok
 }
 
+// EpochAt returns the leader epoch that contains offset, or NoEpoch if the history starts after it.
+func (l *Log) EpochAt(offset int64) int32 {
+	if last, ok := l.view.Load().epochs.truncateEnd(offset + 1).latest(); ok {
+		return last.epoch
+	}
+	return NoEpoch
+}
+
 // EndOffsetForEpoch returns the log's highest leader epoch that is at most epoch, and its end offset. It returns
 // NoEpoch and NoOffset if epoch is negative or higher than all epochs of the log.
 func (l *Log) EndOffsetForEpoch(epoch int32) (int32, int64) {

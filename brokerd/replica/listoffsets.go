@@ -6,7 +6,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// ListOffset looks up an offset by timestamp in a partition that this broker leads.
+// ListOffset looks up an offset by timestamp in a partition that this broker leads, or for q.Debug in any replica.
 func (m *Manager) ListOffset(id fsm.PartitionID, q ListOffsetQuery) (ListOffsetResult, error) {
 	p, err := m.partition(id)
 	if err != nil {
@@ -33,7 +33,8 @@ func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
 	}
 	switch q.Timestamp {
 	case TimestampEarliest:
-		return p.offsetResult(p.log.StartOffset()), nil
+		start := p.log.StartOffset()
+		return ListOffsetResult{Offset: start, Timestamp: -1, LeaderEpoch: p.log.EpochAt(start)}, nil
 	case TimestampLatest:
 		return p.offsetResult(limit), nil
 	case TimestampMax:
@@ -49,6 +50,9 @@ func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
 func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if q.Debug {
+		return p.log.EndOffset(), p.checkReplica(q.CurrentLeaderEpoch)
+	}
 	if err := p.checkLeader(q.CurrentLeaderEpoch); err != nil {
 		return 0, err
 	}
@@ -61,7 +65,7 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	return p.leader.high, nil
 }
 
-// offsetResult builds the result for the earliest or the latest offset, which has no timestamp.
+// offsetResult builds the result for the latest offset, which has no timestamp.
 func (p *Partition) offsetResult(offset int64) ListOffsetResult {
 	res := ListOffsetResult{Offset: offset, Timestamp: -1, LeaderEpoch: noEpoch}
 	if latest, ok := p.log.LatestEpoch(); ok {

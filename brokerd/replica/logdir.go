@@ -17,6 +17,8 @@ type LogDir struct {
 	Err error
 	// TotalBytes and UsableBytes are the size and the free space of the file system.
 	TotalBytes, UsableBytes int64
+	// Cordoned is set if the directory gets no new replicas.
+	Cordoned bool
 	// Replicas is sorted by topic and partition.
 	Replicas []Held
 }
@@ -55,6 +57,7 @@ func (d *directory) describe(held []*Partition) LogDir {
 		return dir
 	}
 	dir.TotalBytes, dir.UsableBytes = int64(st.Blocks)*int64(st.Bsize), int64(st.Bavail)*int64(st.Bsize) //nolint:gosec,unconvert // types differ between systems
+	dir.Cordoned = d.Cordoned
 	for _, p := range held {
 		dir.Replicas = append(dir.Replicas, p.size())
 	}

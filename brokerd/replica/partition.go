@@ -332,6 +332,14 @@ func (p *Partition) checkLeader(currentLeaderEpoch int32) error {
 // checkRole returns nil if this broker leads in the caller's leader epoch. It checks the epoch first, so the error
 // shows which side has outdated metadata (KIP-320). mu must be held.
 func (p *Partition) checkRole(currentLeaderEpoch int32) error {
+	if err := p.checkReplica(currentLeaderEpoch); err != nil || p.leader != nil {
+		return err
+	}
+	return fmt.Errorf("%s: leader is %d: %w", p.name(), p.leaderID, ErrNotLeaderOrFollower)
+}
+
+// checkReplica returns nil if this replica is healthy and in the caller's leader epoch. mu must be held.
+func (p *Partition) checkReplica(currentLeaderEpoch int32) error {
 	switch {
 	case currentLeaderEpoch != noEpoch && currentLeaderEpoch < p.leaderEpoch:
 		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrFencedLeaderEpoch)
@@ -339,8 +347,6 @@ func (p *Partition) checkRole(currentLeaderEpoch int32) error {
 		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrUnknownLeaderEpoch)
 	case p.failed != nil && !errors.Is(p.failed, ErrLeaderEpochNotAbove):
 		return p.failed
-	case p.leader == nil:
-		return fmt.Errorf("%s: leader is %d: %w", p.name(), p.leaderID, ErrNotLeaderOrFollower)
 	}
 	return nil
 }

@@ -135,6 +135,8 @@ type ListOffsetQuery struct {
 	Timestamp int64
 	// ReadCommitted ends the log at the last stable offset instead of the high watermark.
 	ReadCommitted bool
+	// Debug asks about this replica's whole log, also on a follower and above the high watermark (Kafka's replica id -2).
+	Debug bool
 }
 
 // ListOffsetResult describes the first record at or after the timestamp. All fields are -1 if there is no such record.

@@ -148,6 +148,7 @@ func fillStatuses(ctx context.Context, q Quorum, members []quorumMember, asked m
 func describedQuorum(members []quorumMember, now time.Time) kmsg.DescribeQuorumResponseTopicPartition {
 	p := kmsg.NewDescribeQuorumResponseTopicPartition()
 	p.LeaderID, p.LeaderEpoch, p.HighWatermark = -1, -1, -1
+	p.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty string, not null
 	p.CurrentVoters, p.Observers = []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{}, []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{}
 	for _, m := range members {
 		if m.status.GetActive() {
