@@ -67,6 +67,8 @@ linters:
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/shard/machine
+            - github.com/skiffmq/skiff/brokerd/partlog$ # only for values that pass through to an append
+            - github.com/skiffmq/skiff/brokerd/recordbatch
             - github.com/skiffmq/skiff/fsm
             - github.com/twmb/franz-go/pkg/kerr
             - github.com/twmb/franz-go/pkg/kmsg

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
@@ -21,18 +23,20 @@ import (
 // OffsetsTopic is the internal topic that stores group membership and committed offsets.
 const OffsetsTopic = "__consumer_offsets"
 
-// Config configures a Coordinator. Limits, MemberBytesMax and CommitTimeout are optional.
+// Config configures a Coordinator. NodeID, Replicas and Logger are required.
 type Config struct {
 	// NodeID is this broker's id.
 	NodeID int32
 	// Replicas are the partitions that this broker holds.
 	Replicas shard.Replicas
 	Limits   state.Limits
-	// MemberBytesMax bounds the memory of the members of all groups. Default 256 MiB.
+	// MemberBytesMax bounds the memory of the members and pending offsets of all groups. Default 256 MiB.
 	MemberBytesMax int64
 	// CommitTimeout is how long a commit waits for the in-sync replicas (offsets.commit.timeout.ms). Default 5 s.
 	CommitTimeout time.Duration
-	Logger        hclog.Logger
+	// NextConnection returns the number of the next connection that the broker accepts.
+	NextConnection func() uint64
+	Logger         hclog.Logger
 }
 
 // Coordinator coordinates the groups whose partitions this broker leads.
@@ -56,7 +60,11 @@ func New(cfg Config) *Coordinator {
 		Topic: OffsetsTopic, PartitionOf: PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
 		Refuse: state.Refuse, WhileLoading: whileLoading,
 		NewMachine: func(fsm.PartitionID, int32) machine.Machine {
-			return state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
+			groups := state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
+			if cfg.NextConnection != nil {
+				groups.FirstConnection = cfg.NextConnection()
+			}
+			return groups
 		},
 	})
 	return &Coordinator{shards: shards, budget: budget, commitTimeout: cfg.CommitTimeout}
@@ -82,7 +90,7 @@ func (c *Coordinator) Close() { c.shards.Close() }
 
 // Handle serves a request for one group. It blocks until the response is ready or ctx is done; a JoinGroup blocks for
 // the whole rebalance. If this broker does not coordinate the group or may have been replaced, the response is
-// NOT_COORDINATOR.
+// NOT_COORDINATOR. It is nil for a late [state.TxnCommit], and the caller must then close the connection.
 func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Call) kmsg.Response {
 	s := c.shards.Find(group)
 	if s == nil || s.Isolated() {
@@ -96,6 +104,20 @@ func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Cal
 		defer cancel()
 	}
 	return s.Submit(ctx, call)
+}
+
+// WriteMarker ends a transaction in a partition of the offsets topic, and waits for the in-sync replicas. The marker
+// goes through the shard, so that the pending offsets follow the log. It returns the error for WriteTxnMarkers, or nil.
+func (c *Coordinator) WriteMarker(ctx context.Context, id fsm.PartitionID, m recordbatch.Marker, o replica.MarkerOptions) *kerr.Error {
+	s := c.shards.Of(id)
+	if s == nil || o.LeaderEpoch >= 0 && o.LeaderEpoch != s.LeaderEpoch() {
+		return kerr.NotLeaderForPartition
+	}
+	refusal := s.Submit(ctx, machine.Call{Request: state.NewMarker(m, o.MarkerSource)}).(*state.MarkerResult).Refusal
+	if refusal != nil && refusal.Retriable {
+		return kerr.NotLeaderForPartition // the coordinator's codes are not valid in WriteTxnMarkers
+	}
+	return refusal
 }
 
 // whileLoading returns the response for a request that arrives while the partition is loading. Heartbeat succeeds and
@@ -135,7 +157,7 @@ type Stats struct {
 	Groups, Offsets int64
 	// Loading is the number of partitions that are still being loaded.
 	Loading int
-	// MemberBytes is the memory that group members use.
+	// MemberBytes is the memory that group members and pending offsets use.
 	MemberBytes int64
 }
 

@@ -179,6 +179,20 @@ func TestAnUnknownWriteOutcomeReloadsTheLog(t *testing.T) {
 	})
 }
 
+// I23: a write can commit after its wait has failed. A reload that ended before would miss it until the next failover.
+func TestAReloadWaitsForTheWriteWithTheUnknownOutcome(t *testing.T) {
+	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
+		l.change(func() { l.held, l.after = true, replica.ErrNotLeaderOrFollower })
+		if err := commit(t, c, "g", 5); err != kerr.NotCoordinator {
+			t.Errorf("answered %v", err)
+		}
+		time.Sleep(time.Minute)
+		l.change(func() { l.held, l.after = false, nil })
+		synctest.Wait()
+		wantOffset(t, c, "g", 5)
+	})
+}
+
 // Batches must respect the topic's max.message.bytes.
 func TestWritesAreBatched(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {

@@ -8,6 +8,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
@@ -27,7 +28,10 @@ type fakeLog struct {
 	// bytesMax bounds a batch. refusal fails an append before the write, and after fails it afterwards.
 	bytesMax       int
 	refusal, after error
-	appends        int
+	appends, waits int
+	// repeats makes each marker a duplicate. Transactional batches of the producer fenced get an error.
+	repeats bool
+	fenced  int64
 }
 
 func newFakeLog() *fakeLog {
@@ -55,7 +59,13 @@ func (l *fakeLog) leads(epoch int32) error {
 
 func (l *fakeLog) Append(id fsm.PartitionID, records []byte, o replica.AppendOptions) (a replica.Appended, err error) {
 	l.change(func() {
-		h, invalid := recordbatch.Validate(records, recordbatch.Limits{MaxBytes: l.bytesMax})
+		h, invalid := recordbatch.Parse(records)
+		switch {
+		case o.Origin != partlog.OriginCoordinator:
+			_, invalid = recordbatch.Validate(records, recordbatch.Limits{MaxBytes: l.bytesMax})
+		case h.ProducerID == l.fenced:
+			invalid = partlog.ErrInvalidProducerEpoch
+		}
 		if err = errors.Join(l.leads(o.LeaderEpoch), l.refusal, invalid); err != nil {
 			return
 		}
@@ -69,7 +79,15 @@ func (l *fakeLog) Append(id fsm.PartitionID, records []byte, o replica.AppendOpt
 	return a, err
 }
 
+func (l *fakeLog) AppendMarker(id fsm.PartitionID, m recordbatch.Marker, o replica.MarkerOptions) (replica.Appended, error) {
+	if l.repeats {
+		return replica.Appended{ID: id, LeaderEpoch: o.LeaderEpoch, Duplicate: true}, nil
+	}
+	return l.Append(id, m.Batch(0), replica.AppendOptions{LeaderEpoch: o.LeaderEpoch, Origin: partlog.OriginCoordinator})
+}
+
 func (l *fakeLog) AwaitReplicated(ctx context.Context, appended []replica.Appended) (errs []error) {
+	l.change(func() { l.waits++ })
 	for _, a := range appended {
 		errs = append(errs, l.await(ctx, a))
 	}
@@ -84,7 +102,7 @@ func (l *fakeLog) await(ctx context.Context, a replica.Appended) error {
 		if lost != nil {
 			return replica.ErrNotLeaderOrFollower
 		}
-		if high > a.LastOffset {
+		if high > a.LastOffset || errors.Is(after, replica.ErrNotLeaderOrFollower) { // an isolated leader does not wait
 			return after
 		}
 		select {

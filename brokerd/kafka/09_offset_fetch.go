@@ -13,8 +13,8 @@ import (
 
 // OffsetFetch, key 9, versions 1 to 8: returns committed offsets.
 //
-// A partition without one gets offset -1, and the client applies auto.offset.reset. RequireStable has no effect,
-// because there are no transactions. Not supported: version 9 (KIP-848) and version 10 (topic ids).
+// A partition without one gets offset -1, and the client applies auto.offset.reset. With RequireStable, a partition
+// with pending offsets gets UNSTABLE_OFFSET_COMMIT. Not supported: version 9 (KIP-848) and version 10 (topic ids).
 var offsetFetchAPI = api{
 	key:        9,
 	advertised: versions(1, 8),
@@ -41,7 +41,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 			if seen.skip(g.Group) {
 				continue
 			}
-			resp.Groups = append(resp.Groups, s.fetchOffsets(ctx, c, g))
+			resp.Groups = append(resp.Groups, s.fetchOffsets(ctx, c, g, req.RequireStable))
 		}
 		return resp, nil
 	}
@@ -52,7 +52,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 	for _, t := range req.Topics {
 		asked.Topics = append(asked.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	found := s.fetchOffsets(ctx, c, asked)
+	found := s.fetchOffsets(ctx, c, asked, req.RequireStable)
 	resp.ErrorCode = found.ErrorCode
 	resp.Topics = []kmsg.OffsetFetchResponseTopic{}
 	if found.ErrorCode != 0 && req.Version < 2 { // version 1 has no top-level error code
@@ -77,7 +77,7 @@ func wantsAllOffsets(req *kmsg.OffsetFetchRequest) bool {
 	return slices.ContainsFunc(req.Groups, func(g kmsg.OffsetFetchRequestGroup) bool { return g.Topics == nil })
 }
 
-func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
 	if !c.authorizeGroup(asked.Group) {
 		return kmsg.OffsetFetchResponseGroup{Group: asked.Group, ErrorCode: kerr.GroupAuthorizationFailed.Code}
 	}
@@ -98,7 +98,7 @@ func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFet
 		allowed.Topics = append(allowed.Topics, *t)
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Version, req.Groups = severalGroupsVersion, []kmsg.OffsetFetchRequestGroup{allowed}
+	req.Version, req.RequireStable, req.Groups = severalGroupsVersion, stable, []kmsg.OffsetFetchRequestGroup{allowed}
 	found := s.authorizedGroupRequest(ctx, c, asked.Group, req).(*kmsg.OffsetFetchResponse).Groups[0]
 	if asked.Topics == nil { // all offsets were requested: omit those of deleted and hidden topics
 		found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {

@@ -103,9 +103,20 @@ func (l *Loader) loadBatch(b []byte) error {
 	if err != nil {
 		return err
 	}
-	if !h.IsControl() {
+	var txn *machine.Transaction
+	if h.IsTransactional() {
+		txn = &machine.Transaction{ProducerID: h.ProducerID, ProducerEpoch: h.ProducerEpoch}
+	}
+	switch {
+	case h.IsMarker():
+		var m recordbatch.Marker
+		if m, err = recordbatch.ParseMarker(b); err == nil {
+			txn = &machine.Transaction{ProducerID: m.ProducerID, ProducerEpoch: m.ProducerEpoch, Marker: true, Commit: m.Commit}
+			l.loadRecord(machine.Stored{Offset: h.BaseOffset, Transaction: txn})
+		}
+	case !h.IsControl():
 		err = recordbatch.Iterate(b, loadBytesMax, func(r recordbatch.Record) bool {
-			l.loadRecord(machine.Stored{Record: machine.Record{Key: r.Key, Value: r.Value}, Offset: r.Offset})
+			l.loadRecord(machine.Stored{Record: machine.Record{Key: r.Key, Value: r.Value}, Offset: r.Offset, Transaction: txn})
 			return true
 		})
 	}

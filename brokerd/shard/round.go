@@ -16,6 +16,7 @@ import (
 // Appender is the part of replica.Manager that a round uses.
 type Appender interface {
 	Append(id fsm.PartitionID, records []byte, opts replica.AppendOptions) (replica.Appended, error)
+	AppendMarker(id fsm.PartitionID, marker recordbatch.Marker, opts replica.MarkerOptions) (replica.Appended, error)
 }
 
 // Round is a list of writes that are appended together, and then wait for the in-sync replicas once. It does not use
@@ -61,7 +62,12 @@ func (r *Round) Append(log Appender, now time.Time) []replica.Appended {
 // false if the outcome is unknown.
 func (r *Round) appendBatch(log Appender, now time.Time, writes []*machine.Write) (known bool) {
 	b := batch{writes: writes}
-	b.appended, b.err = r.appendRecords(log, now, writes)
+	if txn := writes[0].Transaction; txn != nil && txn.Marker {
+		m := recordbatch.Marker{ProducerID: txn.ProducerID, ProducerEpoch: txn.ProducerEpoch, CoordinatorEpoch: txn.CoordinatorEpoch, Commit: txn.Commit}
+		b.appended, b.err = log.AppendMarker(r.id, m, replica.MarkerOptions{LeaderEpoch: r.leaderEpoch, MarkerSource: txn.Source})
+	} else {
+		b.appended, b.err = r.appendRecords(log, now, writes)
+	}
 	o, known := b.outcome()
 	if half := len(writes) / 2; half > 0 && o.Refusal == kerr.MessageTooLarge {
 		return r.appendBatch(log, now, writes[:half]) && r.appendBatch(log, now, writes[half:])
@@ -77,11 +83,16 @@ func (r *Round) appendRecords(log Appender, now time.Time, writes []*machine.Wri
 			records = append(records, recordbatch.Record{TimestampMs: now.UnixMilli(), Key: record.Key, Value: record.Value})
 		}
 	}
-	encoded, err := recordbatch.Build(records, recordbatch.BuildOptions{})
+	build, opts := recordbatch.BuildOptions{}, replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: r.leaderEpoch, Urgent: true}
+	if txn := writes[0].Transaction; txn != nil {
+		build.Producer = &recordbatch.Producer{ID: txn.ProducerID, Epoch: txn.ProducerEpoch, BaseSequence: recordbatch.NoSequence}
+		build.Attributes, opts.Origin, opts.Verification = recordbatch.AttrTransactional, partlog.OriginCoordinator, txn.Verification
+	}
+	encoded, err := recordbatch.Build(records, build)
 	if err != nil {
 		return replica.Appended{}, err
 	}
-	return log.Append(r.id, encoded, replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: r.leaderEpoch, Urgent: true})
+	return log.Append(r.id, encoded, opts)
 }
 
 // Replicated records the result of the wait: one error for each record batch that Append returned.
@@ -93,19 +104,37 @@ func (r *Round) Replicated(errs []error) {
 	}
 }
 
-// outcome maps the error to the code that Kafka's coordinator uses. known is false if the records may or may not be in
-// the log.
+// refusals maps the errors after which a record batch is not in the log to the codes that Kafka's coordinators use. An
+// error that is missing here reloads the partition, which interrupts all its keys.
+var refusals = []struct {
+	err  error
+	code *kerr.Error
+}{
+	{replica.ErrNotEnoughReplicas, kerr.CoordinatorNotAvailable},
+	{replica.ErrNoSpace, kerr.CoordinatorNotAvailable},
+	{recordbatch.ErrTooLarge, kerr.MessageTooLarge},
+	{partlog.ErrBatchTooLarge, kerr.MessageTooLarge},
+	{partlog.ErrUnverified, kerr.CoordinatorLoadInProgress}, // the client retries at the same broker, which verifies again
+	{partlog.ErrStaleVerification, kerr.CoordinatorLoadInProgress},
+	{partlog.ErrInvalidTxnState, kerr.InvalidTxnState},
+	{partlog.ErrTooManyTransactions, kerr.TransactionAbortable},
+	{partlog.ErrCoordinatorFenced, kerr.TransactionCoordinatorFenced},
+	{partlog.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
+}
+
+// outcome returns the result of the batch's first write. known is false if the records may or may not be in the log.
 func (b batch) outcome() (o machine.Outcome, known bool) {
-	switch err := b.err; {
-	case err == nil:
-		return machine.Outcome{InLog: true, Offset: b.appended.BaseOffset}, true
-	case errors.Is(err, replica.ErrNotEnoughReplicasAfterAppend):
-		return machine.Outcome{InLog: true, Offset: b.appended.BaseOffset, Refusal: kerr.CoordinatorNotAvailable}, true
-	case errors.Is(err, replica.ErrNotEnoughReplicas), errors.Is(err, replica.ErrNoSpace):
-		return machine.Outcome{Refusal: kerr.CoordinatorNotAvailable}, true
-	case errors.Is(err, recordbatch.ErrTooLarge), errors.Is(err, partlog.ErrBatchTooLarge):
-		return machine.Outcome{Refusal: kerr.MessageTooLarge}, true
-	default:
-		return machine.Outcome{}, false
+	if b.err == nil || errors.Is(b.err, replica.ErrNotEnoughReplicasAfterAppend) {
+		o = machine.Outcome{InLog: !b.appended.Duplicate, Offset: b.appended.BaseOffset}
+		if b.err != nil {
+			o.Refusal = kerr.CoordinatorNotAvailable
+		}
+		return o, true
 	}
+	for _, r := range refusals {
+		if errors.Is(b.err, r.err) {
+			return machine.Outcome{Refusal: r.code}, true
+		}
+	}
+	return machine.Outcome{}, false
 }

@@ -116,4 +116,5 @@ func (s *Groups) Release() {
 	for _, g := range s.groups {
 		s.charge(g, nil)
 	}
+	s.chargeTransactions(-s.transactions.bytes)
 }

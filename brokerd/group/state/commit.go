@@ -1,6 +1,7 @@
 package state
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,9 +12,15 @@ import (
 
 // commit handles OffsetCommit. It responds once the records are committed to the log.
 func (s *Groups) commit(c *machine.Call, req *kmsg.OffsetCommitRequest) {
+	s.commitOffsets(req, nil, func(resp kmsg.Response) { s.reply(c, resp) })
+}
+
+// commitOffsets checks the sender and queues the write in one step, so that no rebalance comes in between. txn is nil
+// outside a transaction. respond receives an OffsetCommitResponse.
+func (s *Groups) commitOffsets(req *kmsg.OffsetCommitRequest, txn *machine.Transaction, respond func(kmsg.Response)) {
 	g := s.groups[req.Group]
-	if refusal := s.checkCommit(g, req); refusal != nil {
-		s.refuse(c, refusal)
+	if refusal := s.checkCommit(g, req, txn != nil); refusal != nil {
+		respond(Refuse(req, refusal))
 		return
 	}
 	if g == nil {
@@ -40,33 +47,42 @@ func (s *Groups) commit(c *machine.Call, req *kmsg.OffsetCommitRequest) {
 		resp.Topics = append(resp.Topics, out)
 	}
 	if len(records) == 0 {
-		s.reply(c, resp)
+		respond(resp)
 		s.dropIfUnused(g)
 		return
 	}
-	s.writeOffsets(g, records, partitions, func(refusal *kerr.Error) {
+	s.writeOffsets(g, &machine.Write{Records: records, Transaction: txn}, partitions, func(refusal *kerr.Error) {
 		if refusal == kerr.MessageTooLarge {
 			refusal = kerr.InvalidCommitOffsetSize
 		}
 		if refusal != nil {
-			s.refuse(c, refusal)
+			respond(Refuse(req, refusal))
 			return
 		}
-		s.reply(c, resp)
+		respond(resp)
 	})
 }
 
+// inFlight counts the writes of one partition's offset that wait for the log.
+type inFlight struct{ all, transactional int }
+
 // writeOffsets writes offset records. The offsets cannot expire while the write is in flight.
-func (s *Groups) writeOffsets(g *group, records []machine.Record, partitions []Partition, done func(*kerr.Error)) {
-	for _, p := range partitions {
-		g.committing[p]++
-	}
-	s.write(g, records, func(refusal *kerr.Error) {
+func (s *Groups) writeOffsets(g *group, w *machine.Write, partitions []Partition, done func(*kerr.Error)) {
+	count := func(change int) {
 		for _, p := range partitions {
-			if g.committing[p]--; g.committing[p] == 0 {
+			n := g.committing[p]
+			n.all += change
+			if w.Transaction != nil {
+				n.transactional += change
+			}
+			if g.committing[p] = n; n.all == 0 {
 				delete(g.committing, p)
 			}
 		}
+	}
+	count(1)
+	s.queue(g, w, func(refusal *kerr.Error) {
+		count(-1)
 		done(refusal)
 	})
 }
@@ -83,26 +99,71 @@ func (s *Groups) committed(req *kmsg.OffsetCommitRequest, topic [16]byte, p kmsg
 	return o
 }
 
-// checkCommit checks that the client may commit (Kafka's ClassicGroup.validateOffsetCommit). g is nil if the group does
-// not exist.
-func (s *Groups) checkCommit(g *group, req *kmsg.OffsetCommitRequest) *kerr.Error {
-	anonymous := req.Generation < 0 && req.MemberID == "" && req.InstanceID == nil
-	switch {
-	case slices.ContainsFunc(req.Topics, func(t kmsg.OffsetCommitRequestTopic) bool { return len(t.Topic) > nameBytesMax }):
+// checkCommit checks a commit's size and sender. g is nil if the group does not exist.
+func (s *Groups) checkCommit(g *group, req *kmsg.OffsetCommitRequest, transactional bool) *kerr.Error {
+	if slices.ContainsFunc(req.Topics, func(t kmsg.OffsetCommitRequestTopic) bool { return len(t.Topic) > nameBytesMax }) {
 		return kerr.InvalidRequest
-	case g == nil && req.Generation >= 0:
+	}
+	who := committer{
+		memberID: req.MemberID, instanceID: req.InstanceID, generation: req.Generation, version: req.Version, transactional: transactional,
+		partitions: func(yield func([16]byte, int32) bool) {
+			for _, t := range req.Topics {
+				for _, p := range t.Partitions {
+					if !yield(t.TopicID, p.Partition) {
+						return
+					}
+				}
+			}
+		},
+	}
+	if refusal := s.checkCommitter(g, who); refusal != nil {
+		return refusal
+	}
+	if transactional && !s.budget.Allows(transactionsHost, requestedBytes(req)) {
+		return kerr.CoordinatorNotAvailable // clients retry
+	}
+	return nil
+}
+
+// memberEpochVersion is the first version of OffsetCommit with GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-848).
+const memberEpochVersion = 9
+
+// committer is the sender of an OffsetCommit or a TxnOffsetCommit.
+type committer struct {
+	memberID   string
+	instanceID *string
+	generation int32
+	// version is the version of OffsetCommit. It is memberEpochVersion in a transaction.
+	version       int16
+	transactional bool
+	// partitions yields the topic id and the number of each committed partition.
+	partitions iter.Seq2[[16]byte, int32]
+}
+
+// checkCommitter checks that the client may commit (Kafka's ClassicGroup.validateOffsetCommit). g is nil if the group
+// does not exist.
+func (s *Groups) checkCommitter(g *group, who committer) *kerr.Error {
+	anonymous := who.generation < 0 && who.memberID == "" && who.instanceID == nil
+	switch {
+	case g == nil && who.generation >= 0 && who.version >= memberEpochVersion:
+		return kerr.GroupIDNotFound
+	case g == nil && who.generation >= 0:
 		return kerr.IllegalGeneration
-	case g == nil, g.phase == empty && req.Generation < 0:
+	case g == nil, g.phase == empty && who.generation < 0:
 		return nil // a consumer with manual assignment, or an admin tool
+	case anonymous && who.transactional:
+		return nil // before KIP-447, only the transactional id fenced a producer
 	case anonymous:
 		return kerr.UnknownMemberID
 	}
-	m, refusal := g.find(req.MemberID, req.InstanceID)
+	m, refusal := g.find(who.memberID, who.instanceID)
 	switch {
 	case refusal != nil:
 		return refusal
-	case req.Generation != g.generation:
+	case who.generation != g.generation:
 		return kerr.IllegalGeneration
+	case who.transactional:
+		return nil // it comes from the producer, so it does not show that the consumer is alive
 	case g.phase == completingRebalance:
 		return kerr.RebalanceInProgress
 	}

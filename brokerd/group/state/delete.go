@@ -50,11 +50,14 @@ func (s *Groups) deleteOffsets(c *machine.Call, req *kmsg.OffsetDeleteRequest) {
 	})
 }
 
-// has reports whether the partition has a committed offset or a write in flight.
+// has reports whether the partition has a committed or pending offset, or a write in flight.
 func (g *group) has(p Partition) bool {
 	_, committed := g.offsets[p]
-	return committed || g.committing[p] > 0
+	return committed || g.changing(p)
 }
+
+// changing reports whether the partition has a pending offset or a write in flight.
+func (g *group) changing(p Partition) bool { return g.committing[p].all > 0 || len(g.undecided[p]) > 0 }
 
 // writeTombstones deletes the offsets of partitions, and also the group record if whole is set. done runs immediately
 // if there is nothing to delete.
@@ -70,7 +73,7 @@ func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, d
 		done(nil)
 		return
 	}
-	s.writeOffsets(g, records, partitions, done)
+	s.writeOffsets(g, &machine.Write{Records: records}, partitions, done)
 }
 
 // delete handles DeleteGroups for one group.
@@ -86,6 +89,9 @@ func (s *Groups) delete(c *machine.Call, req *kmsg.DeleteGroupsRequest) {
 	}
 	partitions := maps.Clone(g.offsets)
 	for p := range g.committing {
+		partitions[p] = Offset{}
+	}
+	for p := range g.undecided {
 		partitions[p] = Offset{}
 	}
 	s.writeTombstones(g, sorted(maps.Keys(partitions)), true, func(refusal *kerr.Error) {

@@ -14,6 +14,8 @@
 // Rebalances in progress and heartbeat times are kept only in memory. A new coordinator restores the last generation
 // from the log and gives each member a full session timeout.
 //
+// Offsets that are committed in a transaction stay pending until its marker is in the log (I29).
+//
 // # Group states
 //
 //	Empty ------join-----> PreparingRebalance ----all joined, or timeout----> CompletingRebalance

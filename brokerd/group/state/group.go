@@ -27,7 +27,8 @@ const (
 // consumerType is the protocol type of consumers. Kafka Connect, for example, uses another.
 const consumerType = "consumer"
 
-// group is the state of one group. The fields offsets and recorded change only in Groups.apply.
+// group is the state of one group. The fields offsets and recorded change only when a committed record or marker
+// is applied.
 type group struct {
 	id    string
 	phase phase
@@ -61,7 +62,9 @@ type group struct {
 
 	offsets map[Partition]Offset
 	// committing counts the offset writes in flight, by partition.
-	committing map[Partition]int
+	committing map[Partition]inFlight
+	// undecided lists the open transactions that have a pending offset for a partition.
+	undecided map[Partition][]*transaction
 	// writes counts all writes in flight.
 	writes int
 	// recorded is set if the log has a group metadata record for this group.
@@ -74,7 +77,7 @@ type group struct {
 func newGroup(id string, now time.Time) *group {
 	return &group{
 		id: id, phase: empty, since: now, members: map[string]*member{}, static: map[string]string{}, pending: map[string]pendingMember{},
-		offsets: map[Partition]Offset{}, committing: map[Partition]int{},
+		offsets: map[Partition]Offset{}, committing: map[Partition]inFlight{},
 	}
 }
 

@@ -13,13 +13,18 @@ import (
 
 // Groups holds the groups of one partition of __consumer_offsets. It is not safe for concurrent use.
 type Groups struct {
+	// FirstConnection is the number of the next connection that the broker accepts. Set it before Load. Older
+	// connections can hold late requests of the producers in the log, because the coordinator may have moved away and back.
+	FirstConnection uint64
+
 	limits Limits
 	budget Budget
 	random *rand.Rand
 	groups map[string]*group
 	timers machine.Timers[*group]
 	// offsets counts the committed offsets of all groups.
-	offsets int
+	offsets      int
+	transactions transactions
 	// cleanup is the time of the next check for expired offsets.
 	cleanup time.Time
 
@@ -30,14 +35,14 @@ type Groups struct {
 
 // New returns the state of an empty partition. random generates member ids.
 func New(limits Limits, budget Budget, random *rand.Rand) *Groups {
-	return &Groups{limits: limits, budget: budget, random: random, groups: map[string]*group{}}
+	return &Groups{limits: limits, budget: budget, random: random, groups: map[string]*group{}, transactions: newTransactions()}
 }
 
 // Size returns the number of groups and of committed offsets.
 func (s *Groups) Size() (groups, offsets int) { return len(s.groups), s.offsets }
 
-// Handle processes ListGroups, or one of these requests for a single group: JoinGroup, SyncGroup, Heartbeat,
-// LeaveGroup, OffsetCommit, OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups, OffsetDelete.
+// Handle processes ListGroups, [Marker], or one of these requests for a single group: JoinGroup, SyncGroup, Heartbeat,
+// LeaveGroup, OffsetCommit, [TxnCommit], OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups, OffsetDelete.
 func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 	s.now = now
 	switch req := c.Request.(type) {
@@ -53,6 +58,10 @@ func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 		s.account(s.groups[req.Group])
 	case *kmsg.OffsetCommitRequest:
 		s.commit(c, req)
+	case *TxnCommit:
+		s.commitInTransaction(c, req)
+	case *Marker:
+		s.writeMarker(c, req)
 	case *kmsg.OffsetFetchRequest:
 		s.fetch(c, req)
 	case *kmsg.OffsetDeleteRequest:
@@ -73,8 +82,13 @@ func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 func (s *Groups) CompleteWrite(now time.Time, w *machine.Write, o machine.Outcome) machine.Effects {
 	s.now = now
 	if o.InLog {
-		for _, r := range w.Records {
-			s.fold(r)
+		for i, r := range w.Records {
+			s.fold(machine.Stored{Record: r, Offset: o.Offset + int64(i), Transaction: w.Transaction})
+		}
+		if txn := w.Transaction; txn != nil && txn.Marker {
+			for _, g := range s.endTransaction(txn) {
+				s.dropIfUnused(g)
+			}
 		}
 	}
 	w.Done(o.Refusal)
@@ -113,6 +127,7 @@ func (s *Groups) Tick(now time.Time) machine.Effects {
 	if !now.Before(s.cleanup) {
 		s.cleanup = now.Add(s.limits.CleanupInterval)
 		s.expireOffsets()
+		s.expireSenders()
 	}
 	return s.effects()
 }
@@ -131,12 +146,17 @@ func (s *Groups) refuse(c *machine.Call, refusal *kerr.Error) { s.reply(c, Refus
 
 // write requests a write of a group's records. done runs when the result is known.
 func (s *Groups) write(g *group, records []machine.Record, done func(refusal *kerr.Error)) {
+	s.queue(g, &machine.Write{Records: records}, done)
+}
+
+func (s *Groups) queue(g *group, w *machine.Write, done func(refusal *kerr.Error)) {
 	g.writes++
-	s.out.Writes = append(s.out.Writes, &machine.Write{Records: records, Done: func(refusal *kerr.Error) {
+	w.Done = func(refusal *kerr.Error) {
 		g.writes--
 		done(refusal)
 		s.dropIfUnused(g)
-	}})
+	}
+	s.out.Writes = append(s.out.Writes, w)
 }
 
 // group returns the group with this id, creating it if necessary.
@@ -152,7 +172,7 @@ func (s *Groups) group(id string) *group {
 // dropIfUnused drops a group that has no members, records or writes in flight. Kafka waits for the next retention
 // check, which lets a client pile up empty groups.
 func (s *Groups) dropIfUnused(g *group) {
-	if len(g.members)+len(g.pending)+len(g.offsets)+g.writes > 0 || g.recorded || s.groups[g.id] != g {
+	if len(g.members)+len(g.pending)+len(g.offsets)+len(g.undecided)+g.writes > 0 || g.recorded || s.groups[g.id] != g {
 		return
 	}
 	s.timers.Remove(g)

@@ -20,6 +20,8 @@ type Limits struct {
 	// CleanupInterval is how often expired offsets are deleted (offsets.retention.check.interval.ms). Default 10
 	// minutes.
 	CleanupInterval time.Duration
+	// TransactionTimeoutMax is the longest duration of a transaction (transaction.max.timeout.ms). Default 15 minutes.
+	TransactionTimeoutMax time.Duration
 }
 
 const (
@@ -42,6 +44,7 @@ func (l Limits) WithDefaults() Limits {
 	}{
 		{&l.SessionMin, 6 * time.Second}, {&l.SessionMax, 30 * time.Minute}, {&l.InitialRebalanceDelay, 3 * time.Second},
 		{&l.OffsetRetention, 7 * 24 * time.Hour}, {&l.CleanupInterval, 10 * time.Minute},
+		{&l.TransactionTimeoutMax, 15 * time.Minute},
 	} {
 		if *d.field == 0 {
 			*d.field = d.value

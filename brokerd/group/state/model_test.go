@@ -205,7 +205,7 @@ func (m *model) clientOf(member string) string {
 func (m *model) checkOffset() {
 	want := int64(-1)
 	for _, r := range m.log {
-		if e, err := decode(r); err != nil {
+		if e, err := decode(r.Record); err != nil {
 			m.rt.Fatalf("log: %v", err)
 		} else if e.offset != nil {
 			want = e.offset.Offset

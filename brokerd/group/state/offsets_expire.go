@@ -13,11 +13,11 @@ func (s *Groups) expireOffsets() {
 		g := s.groups[id]
 		var old []Partition
 		for _, p := range sorted(maps.Keys(g.offsets)) {
-			if g.committing[p] == 0 && s.expired(g, p) {
+			if !g.changing(p) && s.expired(g, p) {
 				old = append(old, p)
 			}
 		}
-		over := g.phase == empty && len(old) == len(g.offsets) && g.writes == 0
+		over := g.phase == empty && len(old) == len(g.offsets) && len(g.undecided)+g.writes == 0
 		if len(old) > 0 || over && g.recorded {
 			s.writeTombstones(g, old, over, func(*kerr.Error) {}) // the next check retries a failure
 		}

@@ -5,20 +5,23 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
 // fetch handles OffsetFetch for one group, in the format of version 8. A partition without a committed offset gets
-// offset -1 and no error.
+// offset -1 and no error. With RequireStable, a partition gets UNSTABLE_OFFSET_COMMIT while a transaction can still
+// change its offset (KIP-447).
 func (s *Groups) fetch(c *machine.Call, req *kmsg.OffsetFetchRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	requested := req.Groups[0]
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = requested.Group, []kmsg.OffsetFetchResponseGroupTopic{}
 	offsets := map[Partition]Offset{}
-	if g := s.groups[requested.Group]; g != nil {
+	g := s.groups[requested.Group]
+	if g != nil {
 		offsets = g.offsets
 	}
 	if requested.Topics == nil {
@@ -36,8 +39,24 @@ func (s *Groups) fetch(c *machine.Call, req *kmsg.OffsetFetchRequest) {
 		}
 		out.Topics = append(out.Topics, topic)
 	}
+	if g != nil && req.RequireStable {
+		g.hideUnstable(out.Topics)
+	}
 	resp.Groups = []kmsg.OffsetFetchResponseGroup{out}
 	s.reply(c, resp)
+}
+
+// hideUnstable replaces the offsets that a transaction can still change with an error. A write in flight counts: its
+// member may have lost the partition since, and the transaction can still commit.
+func (g *group) hideUnstable(topics []kmsg.OffsetFetchResponseGroupTopic) {
+	for _, t := range topics {
+		for i, answer := range t.Partitions {
+			if p := (Partition{t.Topic, answer.Partition}); len(g.undecided[p]) > 0 || g.committing[p].transactional > 0 {
+				t.Partitions[i] = fetched(p.Number, Offset{}, false)
+				t.Partitions[i].ErrorCode = kerr.UnstableOffsetCommit.Code
+			}
+		}
+	}
 }
 
 // otherTopic reports whether an offset belongs to a different topic with the same name. id is the current topic id, or

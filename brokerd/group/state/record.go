@@ -43,6 +43,8 @@ type Offset struct {
 	TopicID [16]byte
 	// CommittedMs and ExpiresMs are Unix times in milliseconds. ExpiresMs is -1 if Limits.OffsetRetention applies.
 	CommittedMs, ExpiresMs int64
+	// position is the offset of the record in __consumer_offsets.
+	position int64
 }
 
 // entry is a decoded record. At most one of partition and isGroup is set.

@@ -23,6 +23,12 @@ func Refuse(request kmsg.Request, refusal *kerr.Error) kmsg.Response {
 		resp.(*kmsg.LeaveGroupResponse).ErrorCode = code
 	case *kmsg.OffsetCommitRequest:
 		resp.(*kmsg.OffsetCommitResponse).Topics = refuseCommit(req, code)
+	case *kmsg.TxnOffsetCommitRequest:
+		return txnResponse(req, refuseCommit(plainCommit(req), code))
+	case *TxnCommit:
+		return Refuse(req.TxnOffsetCommitRequest, refusal)
+	case *Marker:
+		return &MarkerResult{Refusal: refusal}
 	case *kmsg.OffsetFetchRequest:
 		refuseFetch(req, resp.(*kmsg.OffsetFetchResponse), code)
 	case *kmsg.OffsetDeleteRequest:

@@ -31,10 +31,22 @@ func (w *world) hear(client string, resp kmsg.Response) {
 				w.say("%s: committed %s/%d%s", client, t.Topic, p.Partition, either(p.ErrorCode, ""))
 			}
 		}
+	case *kmsg.TxnOffsetCommitResponse:
+		for _, t := range r.Topics {
+			for _, p := range t.Partitions {
+				w.say("%s: %s/%d%s", client, t.Topic, p.Partition, either(p.ErrorCode, " is pending"))
+			}
+		}
+	case *MarkerResult:
+		if r.Refusal != nil {
+			w.say("marker %s", r.Refusal.Message)
+		}
+	case nil:
+		w.say("%s: disconnected", client)
 	case *kmsg.OffsetFetchResponse:
 		for _, t := range r.Groups[0].Topics {
 			for _, p := range t.Partitions {
-				w.say("%s/%d at %d", t.Topic, p.Partition, p.Offset)
+				w.say("%s/%d at %d%s", t.Topic, p.Partition, p.Offset, either(p.ErrorCode, ""))
 			}
 		}
 	case *kmsg.DescribeGroupsResponse:
@@ -154,7 +166,7 @@ func (s *Groups) check(t tester) {
 		if at, due := g.nextDeadline(); due && (g.At().IsZero() || g.At().After(at)) {
 			t.Errorf("group %s is checked at %s but has a deadline at %s", id, g.At(), at)
 		}
-		if len(g.members)+len(g.pending)+len(g.offsets)+g.writes == 0 && !g.recorded {
+		if len(g.members)+len(g.pending)+len(g.offsets)+len(g.undecided)+g.writes == 0 && !g.recorded {
 			t.Errorf("group %s is unused but was not dropped", id)
 		}
 	}
@@ -174,6 +186,7 @@ func (l ledger) Add(host string, bytes int) {
 // checkBudget compares the budget with a recount of all groups.
 func (s *Groups) checkBudget(t tester) {
 	want := ledger{}
+	want.Add(transactionsHost, s.checkTransactions(t))
 	for _, g := range s.groups {
 		for host, bytes := range g.usage() {
 			want.Add(host, bytes)

@@ -13,11 +13,18 @@ import (
 
 // Load replays one record. The caller must load the whole log, in order, before the first request.
 func (s *Groups) Load(r machine.Stored) error {
+	if txn := r.Transaction; txn != nil {
+		s.noteSender(txn.ProducerID, sender{epoch: txn.ProducerEpoch, connection: s.FirstConnection})
+		if txn.Marker {
+			s.endTransaction(txn)
+			return nil
+		}
+	}
 	e, err := decode(r.Record)
 	if err != nil || e.partition == nil && !e.isGroup {
 		return err
 	}
-	s.apply(e)
+	s.apply(e, r)
 	if e.value != nil {
 		s.groups[e.group].restore(e.value)
 	}
@@ -27,6 +34,7 @@ func (s *Groups) Load(r machine.Stored) error {
 // Loaded finishes loading. Each restored member gets a full session timeout to find this coordinator.
 func (s *Groups) Loaded(now time.Time, _ *fsm.Image) machine.Effects {
 	s.now = now
+	s.transactions.loaded = now
 	s.cleanup = now.Add(s.limits.CleanupInterval)
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
@@ -40,26 +48,31 @@ func (s *Groups) Loaded(now time.Time, _ *fsm.Image) machine.Effects {
 }
 
 // fold applies a committed record that this coordinator wrote.
-func (s *Groups) fold(r machine.Record) {
-	e, err := decode(r)
+func (s *Groups) fold(r machine.Stored) {
+	e, err := decode(r.Record)
 	if err != nil {
 		panic("cannot decode a record that this coordinator encoded: " + err.Error())
 	}
-	s.apply(e)
+	s.apply(e, r)
 }
 
-// apply is the only place where committed offsets change.
-func (s *Groups) apply(e entry) {
+// apply applies e, which was decoded from r.
+func (s *Groups) apply(e entry, r machine.Stored) {
 	g := s.group(e.group)
 	before := len(g.offsets)
 	defer func() { s.offsets += len(g.offsets) - before }()
 	switch {
 	case e.isGroup:
 		g.recorded = e.value != nil
-	case e.offset != nil:
-		g.offsets[*e.partition] = *e.offset
-	default:
+	case e.offset == nil:
 		delete(g.offsets, *e.partition)
+		s.dropPending(g, *e.partition)
+	case r.Transaction != nil:
+		e.offset.position = r.Offset
+		s.addPending(r.Transaction.ProducerID, pendingKey{g, *e.partition}, *e.offset)
+	default:
+		e.offset.position = r.Offset
+		g.offsets[*e.partition] = *e.offset
 	}
 }
 

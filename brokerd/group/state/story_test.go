@@ -48,7 +48,7 @@ type world struct {
 	now, start time.Time
 	limits     Limits
 	groups     *Groups
-	log        []machine.Record
+	log        []machine.Stored
 	// held lists the writes in flight. They stall while holding is set, and fail if refusal is set.
 	held    []*machine.Write
 	holding bool
@@ -78,8 +78,9 @@ func newWorld(t tester) *world {
 // restart loads the log into a new coordinator.
 func (w *world) restart() {
 	w.groups = New(w.limits, ledger{}, rand.New(rand.NewPCG(uint64(len(w.log)), uint64(len(w.names)))))
+	w.groups.FirstConnection = 10
 	for _, r := range w.log {
-		if err := w.groups.Load(machine.Stored{Record: r}); err != nil {
+		if err := w.groups.Load(r); err != nil {
 			w.t.Fatalf("load: %v", err)
 		}
 	}
@@ -99,7 +100,7 @@ func (w *world) run(d *datadriven.TestData) string {
 	commands := map[string]func(*datadriven.TestData, []string){
 		"set": w.cmdSet, "join": w.cmdJoin, "sync": w.cmdSync, "heartbeat": w.cmdHeartbeat, "leave": w.cmdLeave, "commit": w.cmdCommit,
 		"offsets": w.cmdOffsets, "describe": w.cmdDescribe, "list": w.cmdList, "delete": w.cmdDelete, "delete-offsets": w.cmdDeleteOffsets,
-		"wait": w.cmdWait, "failover": w.cmdFailover, "log": w.cmdLog,
+		"wait": w.cmdWait, "failover": w.cmdFailover, "log": w.cmdLog, "txn-commit": w.cmdTxnCommit, "marker": w.cmdMarker,
 	}
 	command, ok := commands[d.Cmd]
 	if !ok {
@@ -199,9 +200,15 @@ func (w *world) cmdCommit(d *datadriven.TestData, words []string) {
 	w.ask(words[1], req)
 }
 
-func (w *world) cmdOffsets(_ *datadriven.TestData, words []string) {
+// cmdOffsets: offsets GROUP [foo/0 ...] [stable=true].
+func (w *world) cmdOffsets(d *datadriven.TestData, words []string) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: words[0]}}
+	req.RequireStable = d != nil && d.HasArg("stable")
+	for _, word := range words[1:] {
+		topic, partition, _ := strings.Cut(word, "/")
+		req.Groups[0].Topics = append(req.Groups[0].Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic, Partitions: []int32{int32(w.number(partition))}})
+	}
 	w.ask("", req)
 }
 
@@ -289,13 +296,17 @@ func (w *world) completeWrites() {
 	for len(w.held) > 0 && !w.holding {
 		next := w.held[0]
 		w.held = w.held[1:]
+		first := int64(len(w.log))
 		if w.refusal == nil {
-			w.log = append(w.log, next.Records...)
-			for _, r := range next.Records {
+			if next.Transaction != nil && next.Transaction.Marker {
+				w.log = append(w.log, machine.Stored{Offset: first, Transaction: next.Transaction})
+			}
+			for i, r := range next.Records {
+				w.log = append(w.log, machine.Stored{Record: r, Offset: first + int64(i), Transaction: next.Transaction})
 				w.say("log: %s", w.recordText(r))
 			}
 		}
-		w.act(w.groups.CompleteWrite(w.now, next, machine.Outcome{InLog: w.refusal == nil, Refusal: w.refusal}))
+		w.act(w.groups.CompleteWrite(w.now, next, machine.Outcome{InLog: w.refusal == nil, Offset: first, Refusal: w.refusal}))
 	}
 }
 

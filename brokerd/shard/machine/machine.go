@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -96,6 +97,12 @@ type Transaction struct {
 	ProducerEpoch int16
 	// Marker is set for the marker that ends the transaction. A marker has no records. Commit is its type.
 	Marker, Commit bool
+
+	// The remaining fields are set only in a write. Verification allows records to open the transaction.
+	// CoordinatorEpoch and Source identify the sender of a marker.
+	Verification     partlog.Verification
+	CoordinatorEpoch int32
+	Source           partlog.MarkerSource
 }
 
 // Stored is a record or a marker in the log.
@@ -108,7 +115,7 @@ type Stored struct {
 
 // Outcome is the result of a write.
 type Outcome struct {
-	// InLog is set if the records are committed.
+	// InLog is set if the records are committed. A repeated marker succeeds without it, because it is not written.
 	InLog bool
 	// Offset is the offset of the write's first record, if InLog is set. The other records follow it without a gap.
 	Offset int64
