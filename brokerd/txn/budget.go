@@ -12,8 +12,6 @@ const (
 	defaultBytes = 256 << 20
 	// workShare is the inverse of the budget's share for open transactions and waiting calls.
 	workShare = 8
-	// fullBytes is the free space below which the account of ids counts as full. It exceeds any ordinary id.
-	fullBytes = 1 << 10
 )
 
 // budget implements state.Budget for all shards of a broker (I20).
@@ -48,6 +46,3 @@ func (b *budget) Allows(a state.Account, bytes int) bool {
 
 // Add implements state.Budget.
 func (b *budget) Add(a state.Account, bytes int) { b.used[a].Add(int64(bytes)) }
-
-// full reports whether new ids are rejected.
-func (b *budget) full() bool { return b.used[state.IDs].Load()+fullBytes > b.limits[state.IDs] }

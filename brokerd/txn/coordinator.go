@@ -57,7 +57,8 @@ type Coordinator struct {
 	shards *shard.Set
 	budget *budget
 	log    loglimit.Logger
-	// commits and aborts are read by Stats.
+	// blocked, commits and aborts are read by Stats.
+	blocked         blockedIDs
 	commits, aborts atomic.Int64
 }
 
@@ -76,7 +77,7 @@ func New(cfg Config) *Coordinator {
 func (c *Coordinator) newMachine(_ fsm.PartitionID, leaderEpoch int32) machine.Machine {
 	return state.New(state.Config{
 		Limits: c.cfg.Limits, Budget: c.budget, CoordinatorEpoch: leaderEpoch, FirstConnection: c.cfg.NextConnection(),
-		OffsetsTopic: group.OffsetsTopic, GroupPartition: group.PartitionOf,
+		OffsetsTopic: group.OffsetsTopic, GroupPartition: group.PartitionOf, Blocked: c.blocked.add,
 	})
 }
 
@@ -193,16 +194,17 @@ type Stats struct {
 	Commits, Aborts int64
 	// Loading is the number of partitions that are still being loaded.
 	Loading int
-	// IDBytes is the memory that ids use, and IDBytesMax its limit. Full is set if new ids are rejected.
+	// IDBytes is the memory that ids use, and IDBytesMax its limit.
 	IDBytes, IDBytesMax int64
-	Full                bool
+	// Blocked lists the ids whose last record is malformed, sorted.
+	Blocked []string
 }
 
 // Stats returns the current counts. It is safe for concurrent use.
 func (c *Coordinator) Stats() Stats {
 	all := Stats{
 		Commits: c.commits.Load(), Aborts: c.aborts.Load(),
-		IDBytes: c.budget.used[state.IDs].Load(), IDBytesMax: c.budget.limits[state.IDs], Full: c.budget.full(),
+		IDBytes: c.budget.used[state.IDs].Load(), IDBytesMax: c.budget.limits[state.IDs], Blocked: c.blocked.list(),
 	}
 	for _, s := range c.shards.All() {
 		ids, open := s.Size()

@@ -61,10 +61,3 @@ func (s *Transactions) charge(account Account, bytes int) {
 		s.cfg.Budget.Add(account, bytes)
 	}
 }
-
-// Release returns all memory to the budget. The machine must not be used afterwards.
-func (s *Transactions) Release() {
-	for account := range Accounts {
-		s.charge(account, -s.charged[account])
-	}
-}

@@ -57,18 +57,25 @@ func (s *Transactions) Loaded(now time.Time, img *fsm.Image) machine.Effects {
 
 // apply makes a committed record the status of an active id.
 func (s *Transactions) apply(e *entry, st *status, offset int64) {
-	if e.phase.open() {
-		s.open--
-	}
-	if st.phase.open() {
-		s.open++
-	}
+	s.count(e, -1)
 	if e.expired {
 		s.expiring--
 	}
 	e.summary, e.transaction = st.summary, st.transaction
 	e.offset, e.markedAt, e.expired = offset, time.Time{}, false
 	s.byAge.touch(e)
+	s.count(e, +1)
+}
+
+// count adds an entry to the counts of its phase, or removes it.
+func (s *Transactions) count(e *entry, change int) {
+	if e.phase.open() {
+		s.open += change
+	}
+	if e.phase == blocked && s.cfg.Blocked != nil {
+		s.blocked += change
+		s.cfg.Blocked(e.id, change)
+	}
 }
 
 // write requests the record of a new status. The calls in e.answering get their responses when its result is known.

@@ -109,7 +109,7 @@ func decodeValue(b []byte) (status, error) {
 	}
 	value := kmsg.NewTxnMetadataValue()
 	if err := value.ReadFrom(b); err != nil {
-		return noRecord, err
+		return noRecord, fmt.Errorf("value of %d bytes: %w", len(b), err)
 	}
 	if value.Version != valueVersion {
 		return noRecord, fmt.Errorf("value has version %d, expected %d", value.Version, valueVersion)

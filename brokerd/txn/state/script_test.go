@@ -113,7 +113,9 @@ func (w *world) failover() {
 	clear(w.held)
 	w.coordinatorEpoch++
 	w.connection++
-	w.machine = New(testConfig(&w.budget, w.coordinatorEpoch, w.connection))
+	cfg := testConfig(&w.budget, w.coordinatorEpoch, w.connection)
+	cfg.Blocked = func(id string, change int) { w.printf("blocked: %s %+d", id, change) }
+	w.machine = New(cfg)
 	for offset, r := range w.log {
 		if err := w.machine.Load(machine.Stored{Record: r, Offset: int64(offset)}); err != nil {
 			w.printf("error: %v", err)

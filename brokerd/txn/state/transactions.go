@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Config configures the machine of one partition. All fields but Limits are required.
+// Config configures the machine of one partition. Limits and Blocked are optional.
 type Config struct {
 	Limits Limits
 	Budget Budget
@@ -22,6 +22,8 @@ type Config struct {
 	// OffsetsTopic stores the offsets of groups, and GroupPartition returns the partition of a group in it.
 	OffsetsTopic   string
 	GroupPartition func(group string, partitions int32) int32
+	// Blocked receives +1 when an id becomes blocked, and -1 when that ends or the machine is released.
+	Blocked func(id string, change int)
 }
 
 // Transactions holds the transactional ids of one partition of __transaction_state. It implements [machine.Machine],
@@ -32,8 +34,8 @@ type Transactions struct {
 	entries map[string]*entry
 	byAge   ageList
 	timers  machine.Timers[*activity]
-	// open counts the entries in an open phase, and expiring those that are marked as expired.
-	open, expiring int
+	// open and blocked count the entries in those phases, and expiring the entries that are marked as expired.
+	open, blocked, expiring int
 	// charged is the usage that the budget has recorded.
 	charged [Accounts]int
 
@@ -51,6 +53,18 @@ func New(cfg Config) *Transactions {
 
 // Size returns the number of transactional ids and of open transactions.
 func (s *Transactions) Size() (ids, open int) { return len(s.entries), s.open }
+
+// Release returns all memory to the budget. The machine must not be used afterwards.
+func (s *Transactions) Release() {
+	for account := range Accounts {
+		s.charge(account, -s.charged[account])
+	}
+	if s.blocked > 0 {
+		for _, e := range s.entries {
+			s.count(e, -1)
+		}
+	}
+}
 
 // SetImage sets the metadata in which partitions are looked up.
 func (s *Transactions) SetImage(_ time.Time, img *fsm.Image) machine.Effects {
