@@ -23,11 +23,11 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/txn"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/internal/wire"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -51,6 +51,9 @@ type Broker struct {
 	client        *client.Client
 	replicas      *replica.Manager
 	groups        *group.Coordinator
+	transactions  *txn.Coordinator
+	verifier      *txn.Verifier
+	markers       *txn.MarkerSender
 	server        *kafka.Server
 	// authorizer is nil unless Config.Access is enabled.
 	authorizer *access.Checker
@@ -224,10 +227,7 @@ func (b *Broker) assemble() (err error) {
 	if b.replicas, err = replica.Open(b.replicaConfig()); err != nil {
 		return b.refuseReplicas(err)
 	}
-	b.groups = group.New(group.Config{
-		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Groups, CommitTimeout: b.cfg.CommitTimeout,
-		MemberBytesMax: BudgetsFor(b.cfg.MemoryLimit).Groups, Logger: b.logger.Named("group"),
-	})
+	markerWriter := b.assembleCoordinators()
 	protected := ""
 	if len(b.cfg.Listeners) > 1 {
 		protected = b.cfg.InterBroker
@@ -238,6 +238,7 @@ func (b *Broker) assemble() (err error) {
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
 		Replicas: b.replicas, StoredLevel: b.level.Load, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
+		Transactions: b.transactions, Verifier: b.verifier, Markers: markerWriter, TransactionsTopic: b.cfg.TransactionsTopic,
 		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})
@@ -256,7 +257,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		FetchMemory: BudgetsFor(b.cfg.MemoryLimit).Replication, PlainBytesMax: plainBytesMax,
 		CleanInterval: b.cfg.CleanInterval, CleanMemory: b.cfg.CleanMemory, CleanBytesPerSecond: b.cfg.CleanBytesPerSecond,
 		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
-		Security:  wire.Security{TLS: b.cfg.security()[b.cfg.InterBroker].TLS, SASL: b.cfg.InterBrokerSASL},
+		Security:  b.cfg.interBrokerSecurity(),
 		Misplaced: b.assigner.nudge,
 		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration},
 		Logger:    b.logger.Named("replica"),
@@ -344,7 +345,7 @@ func (b *Broker) release() error {
 		}
 	}
 	if b.groups != nil {
-		b.groups.Close()
+		b.closeCoordinators()
 	}
 	if b.replicas != nil {
 		err = errors.Join(err, b.replicas.Close())

@@ -11,9 +11,11 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // Listener is a socket that clients and brokers connect to.
@@ -90,8 +92,11 @@ type Config struct {
 	AutoCreated      kafka.TopicDefaults
 	// Groups, OffsetsTopic and CommitTimeout configure the group coordinator; see group.Config.
 	Groups        state.Limits
-	OffsetsTopic  kafka.OffsetsTopic
+	OffsetsTopic  kafka.CoordinatorTopic
 	CommitTimeout time.Duration
+	// Transactions and TransactionsTopic configure the transaction coordinator.
+	Transactions      txnstate.Limits
+	TransactionsTopic kafka.CoordinatorTopic
 	// Limits bounds the connections and memory that clients can use.
 	Limits kafka.Limits
 	// MemoryLimit is the Go runtime's soft memory limit, or 0 if unknown. See BudgetsFor.
@@ -156,6 +161,11 @@ func (c Config) security() map[string]kafka.ListenerSecurity {
 		byName[l.Name] = l.Security
 	}
 	return byName
+}
+
+// interBrokerSecurity returns the credentials for connections to other brokers.
+func (c Config) interBrokerSecurity() wire.Security {
+	return wire.Security{TLS: c.security()[c.InterBroker].TLS, SASL: c.InterBrokerSASL}
 }
 
 // dialTimeout bounds a connection attempt.

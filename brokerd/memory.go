@@ -13,12 +13,14 @@ type Budgets struct {
 	Replication int64
 	// Groups limits the metadata and assignments of group members.
 	Groups int64
+	// Transactions limits the transactional ids, and the requests that wait for them.
+	Transactions int64
 	// Cleaner limits the key map of log compaction.
 	Cleaner int64
 }
 
 // mostBudgets caps the budgets on large machines. More would not make a broker faster.
-var mostBudgets = Budgets{Requests: 256 << 20, Answers: 256 << 20, Replication: 256 << 20, Groups: 256 << 20, Cleaner: 128 << 20}
+var mostBudgets = Budgets{Requests: 256 << 20, Answers: 256 << 20, Replication: 256 << 20, Groups: 256 << 20, Transactions: 512 << 20, Cleaner: 128 << 20}
 
 // BudgetsFor derives the budgets from the Go runtime's soft memory limit; 0 means unknown. They add up to less than
 // half of it. The rest is for metadata, goroutines and uncollected garbage.
@@ -27,11 +29,12 @@ func BudgetsFor(limit int64) Budgets {
 		return mostBudgets
 	}
 	return Budgets{
-		Requests:    min(mostBudgets.Requests, limit/8),
-		Answers:     min(mostBudgets.Answers, limit/6),
-		Replication: min(mostBudgets.Replication, limit/16),
-		Groups:      min(mostBudgets.Groups, limit/16),
-		Cleaner:     min(mostBudgets.Cleaner, limit/16),
+		Requests:     min(mostBudgets.Requests, limit/8),
+		Answers:      min(mostBudgets.Answers, limit/6),
+		Replication:  min(mostBudgets.Replication, limit/16),
+		Groups:       min(mostBudgets.Groups, limit/16),
+		Transactions: min(mostBudgets.Transactions, limit/20),
+		Cleaner:      min(mostBudgets.Cleaner, limit/32),
 	}
 }
 
@@ -74,7 +77,8 @@ func plainBytesFor(memory int64) int {
 // logMemory logs the budgets, which explain why a broker with little memory delays or rejects large requests.
 func (c *Config) logMemory() {
 	c.Logger.Info("memory budgets", "limit", c.MemoryLimit, "requests", c.Limits.InFlightBytesMax, "responses", c.Limits.AnswerBytesMax,
-		"groups", BudgetsFor(c.MemoryLimit).Groups, "compaction", c.CleanMemory, "largest_request", c.Limits.RequestBytesMax, "connections", c.Limits.ConnectionsMax)
+		"groups", BudgetsFor(c.MemoryLimit).Groups, "transactions", BudgetsFor(c.MemoryLimit).Transactions,
+		"compaction", c.CleanMemory, "largest_request", c.Limits.RequestBytesMax, "connections", c.Limits.ConnectionsMax)
 }
 
 const (

@@ -9,10 +9,10 @@ import (
 func TestBudgetsFitIntoTheMemory(t *testing.T) {
 	for _, limit := range []int64{64 << 20, 108 << 20, 400 << 20, 1 << 30, 4 << 30, 64 << 30, math.MaxInt64} {
 		b := BudgetsFor(limit)
-		if sum := b.Requests + b.Answers + b.Replication + b.Groups + b.Cleaner; sum > limit/2 {
+		if sum := b.Requests + b.Answers + b.Replication + b.Groups + b.Transactions + b.Cleaner; sum > limit/2 {
 			t.Errorf("budgets of %d MiB take %d MiB of memory: %+v", limit>>20, sum>>20, b)
 		}
-		for _, budget := range []int64{b.Requests, b.Answers, b.Groups, b.Cleaner} {
+		for _, budget := range []int64{b.Requests, b.Answers, b.Groups, b.Transactions, b.Cleaner} {
 			if budget <= 0 {
 				t.Errorf("a budget of %d MiB of memory is empty: %+v", limit>>20, b)
 			}

@@ -158,7 +158,7 @@ func (b *Broker) applyMetadata(d *fsm.Delta, img *fsm.Image) {
 	}
 	if b.applying && img.Lineage().ID == b.lineage {
 		b.replicas.Apply(d, img)
-		b.groups.Apply(img)
+		b.applyCoordinators(img)
 		return
 	}
 	if b.applying {
@@ -211,7 +211,7 @@ func (b *Broker) applyWhole(img *fsm.Image) {
 	}
 	b.lineage = img.Lineage().ID
 	b.replicas.Apply(fsm.Diff(empty, img), img)
-	b.groups.Apply(img)
+	b.applyCoordinators(img)
 }
 
 // handleClaim moves the session to a new active controller without waiting for a timeout. It ignores a repeated claim

@@ -41,7 +41,7 @@ func (b *Broker) stop(r *running, end context.CancelFunc, failed error) error {
 		b.logger.Warn("closed connections with requests still in flight", "error", err)
 	}
 	r.servers.Wait()
-	b.groups.Close()
+	b.closeCoordinators()
 	err := b.replicas.Close()
 	if failed != nil {
 		b.warnOnError("the logs were not closed cleanly", err)
@@ -72,7 +72,7 @@ func (b *Broker) die(r *running, end context.CancelFunc) error {
 	cut, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = b.server.Shutdown(cut) // the error only reports the intended cancellation
-	b.groups.Close()
+	b.closeCoordinators()
 	b.replicas.Abandon()
 	r.servers.Wait()
 	r.session.Wait()

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
@@ -20,8 +22,8 @@ import (
 // Produce, key 0, versions 3 to 13: appends one record batch to each listed partition.
 //
 // Errors are per partition. With acks=0 there is no response, so an error closes the connection, which makes the client
-// refresh its metadata. Idempotent producers are supported. Transactional ones get
-// TRANSACTIONAL_ID_AUTHORIZATION_FAILED, which clients do not retry.
+// refresh its metadata. The first batch of a transaction in a partition waits until the coordinator has verified it; see
+// [Server.appendTransactional].
 //
 // By version:
 //
@@ -30,7 +32,7 @@ import (
 //   - 7 allows zstd (KIP-110).
 //   - 8 lists the invalid records of a rejected batch, so that the client can resend the others (KIP-467).
 //   - 10 adds leader hints (KIP-951).
-//   - 11 and 12 affect only transactions.
+//   - 11 has the error TRANSACTION_ABORTABLE, and 12 adds the partitions to the transaction (KIP-890).
 //   - 13 identifies topics by id, so records for a deleted topic cannot land in a new topic with the same name.
 var produceAPI = api{
 	key:            0,
@@ -38,14 +40,11 @@ var produceAPI = api{
 	served:         versions(3, 13),
 	carriesRecords: true,
 	early:          true,
-	guard:          guard{topics: authorizer.Write},
+	guard:          guard{topics: authorizer.Write, transactions: authorizer.Write},
 	handle:         handled((*Server).produce),
 }
 
-// transactionsRefused is the error message for transactional requests.
-const transactionsRefused = "this cluster does not support transactions"
-
-// adminClientID is the client id that may write to internal topics, as in Kafka.
+// adminClientID is the client id that may write to __consumer_offsets, as in Kafka.
 const adminClientID = "__admin_client"
 
 // produced pairs one partition of a Produce request with its response entry.
@@ -54,30 +53,25 @@ type produced struct {
 	topic   string
 	topicID fsm.UUID
 	records []byte
-	out     *kmsg.ProduceResponseTopicPartition
+	// header belongs to records. It is zero if that cannot be parsed, and malformed is then the error.
+	header    recordbatch.Header
+	malformed error
+	out       *kmsg.ProduceResponseTopicPartition
 	// id is set when the partition exists.
 	id fsm.PartitionID
+	// verification allows a transactional batch to open its transaction.
+	verification partlog.Verification
 	// appended is set when the records are in the log.
 	appended *replica.Appended
-	// idempotent is set if the appended batch has a producer id and a sequence number.
-	idempotent bool
 }
 
 // produce appends the records, and waits for the disk in durable partitions and for the ISR if acks=-1.
 func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) (kmsg.Response, error) {
-	find := c.finder()
 	resp := newResponse[*kmsg.ProduceResponse](req)
 	partitions := prepareProduceResponse(req, resp)
-	if code, message := checkProduce(req); code != 0 {
-		for _, p := range partitions {
-			p.fail(code, message)
-			p.records = nil
-		}
-	} else {
-		for _, p := range partitions {
-			s.appendOne(find, c, req, p)
-			p.records = nil
-		}
+	s.appendAll(ctx, c, req, partitions)
+	for _, p := range partitions {
+		p.records = nil
 	}
 	c.frame.releaseBytes()                             // the records are in the log; free them before any wait
 	acks, timeoutMillis := req.Acks, req.TimeoutMillis // complete must not keep req and its records alive
@@ -112,7 +106,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 func mayPipeline(acks int16, partitions []*produced, resp *kmsg.ProduceResponse) bool {
 	all := acks == replica.AcksAll
 	return (all || slices.ContainsFunc(partitions, (*produced).durable)) && len(partitions) <= pipelinePartitionsMax &&
-		!slices.ContainsFunc(partitions, func(p *produced) bool { return p.appended == nil || all && !p.idempotent }) &&
+		!slices.ContainsFunc(partitions, func(p *produced) bool { return p.appended == nil || all && !p.header.IsIdempotent() }) &&
 		!slices.ContainsFunc(resp.Topics, func(t kmsg.ProduceResponseTopic) bool { return len(t.Partitions) == 0 })
 }
 
@@ -140,53 +134,90 @@ func prepareProduceResponse(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 		for j, p := range t.Partitions {
 			out.Partitions[j] = kmsg.NewProduceResponseTopicPartition()
 			out.Partitions[j].Partition = p.Partition
-			all = append(all, &produced{topic: t.Topic, topicID: t.TopicID, records: p.Records, out: &out.Partitions[j]})
+			one := &produced{topic: t.Topic, topicID: t.TopicID, records: p.Records, out: &out.Partitions[j]}
+			if h, err := recordbatch.Parse(p.Records); err != nil {
+				one.malformed = err
+			} else {
+				one.header = h
+			}
+			all = append(all, one)
 		}
 		resp.Topics[i] = out
 	}
 	return all
 }
 
-// checkProduce validates the fields that apply to all partitions.
-func checkProduce(req *kmsg.ProduceRequest) (code int16, message string) {
-	switch {
-	case req.Acks != replica.AcksNone && req.Acks != replica.AcksLeader && req.Acks != replica.AcksAll:
-		return kerr.InvalidRequiredAcks.Code, fmt.Sprintf("invalid acks %d, expected 0, 1 or -1", req.Acks)
-	case req.TransactionID != nil:
-		return kerr.TransactionalIDAuthorizationFailed.Code, transactionsRefused
-	default:
-		return 0, ""
+// appendAll appends the records of all partitions, and fills in their response entries.
+func (s *Server) appendAll(ctx context.Context, c *call, req *kmsg.ProduceRequest, partitions []*produced) {
+	if code, message := c.checkProduce(req, partitions); code != 0 {
+		for _, p := range partitions {
+			p.fail(code, message)
+		}
+		return
+	}
+	find := c.finder()
+	var transactional []*produced
+	for _, p := range partitions {
+		if code, message := p.check(find, req.Version); code != 0 {
+			p.fail(code, message)
+		} else if p.header.IsTransactional() {
+			transactional = append(transactional, p)
+		} else if err := s.appendOne(req, p); err != nil {
+			s.failAppend(req, p, err)
+		}
+	}
+	if len(transactional) > 0 {
+		s.appendTransactional(ctx, c, req, transactional)
 	}
 }
 
-// appendOne appends the records of one partition and fills in its response entry.
-func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *produced) {
-	id, code := p.find(find, req.Version)
+// checkProduce validates what applies to all partitions.
+func (c *call) checkProduce(req *kmsg.ProduceRequest, partitions []*produced) (code int16, message string) {
+	switch {
+	case req.Acks != replica.AcksNone && req.Acks != replica.AcksLeader && req.Acks != replica.AcksAll:
+		return kerr.InvalidRequiredAcks.Code, fmt.Sprintf("invalid acks %d, expected 0, 1 or -1", req.Acks)
+	case !c.open:
+		return kerr.NotLeaderForPartition.Code, ""
+	default:
+		return c.checkTransaction(req, partitions)
+	}
+}
+
+// check authorizes and resolves the partition, and checks that the client may send these records to it.
+func (p *produced) check(find finder, version int16) (code int16, message string) {
+	id, code := p.find(find, version)
 	if code != 0 {
-		p.fail(code, "")
-		return
+		return code, ""
 	}
 	p.id, p.topic = id, find.name(id.Topic)
-	if isInternalTopic(p.topic) && c.header.ClientID != adminClientID {
-		p.fail(kerr.InvalidTopicException.Code, "clients may not write to internal topics")
-		return
+	if isInternalTopic(p.topic) && (find.call.header.ClientID != adminClientID || p.topic != group.OffsetsTopic || p.header.IsTransactional()) {
+		return kerr.InvalidTopicException.Code, "clients may not write to internal topics"
 	}
-	if code, message := checkRecords(p.records, req.Version); code != 0 {
-		p.fail(code, message)
-		return
-	}
-	appended, err := s.config.Replicas.Append(id, p.records, replica.AppendOptions{Acks: req.Acks, LeaderEpoch: -1})
+	return p.checkRecords(version)
+}
+
+// appendOne appends the records of one partition. After a success, it fills in the response entry.
+func (s *Server) appendOne(req *kmsg.ProduceRequest, p *produced) error {
+	appended, err := s.config.Replicas.Append(p.id, p.records, replica.AppendOptions{Acks: req.Acks, LeaderEpoch: -1, Verification: p.verification})
 	if err != nil {
-		p.fail(s.code(err), clientMessage(err))
-		p.out.ErrorRecords = errorRecords(err)
-		return
+		return err
 	}
-	h, err := recordbatch.Parse(p.records)
-	p.appended, p.idempotent = &appended, err == nil && h.IsIdempotent()
-	s.countTraffic(id.Topic, Traffic{BytesIn: int64(len(p.records)), MessagesIn: appended.LastOffset - appended.BaseOffset + 1})
+	p.appended = &appended
+	s.countTraffic(p.id.Topic, Traffic{BytesIn: int64(len(p.records)), MessagesIn: appended.LastOffset - appended.BaseOffset + 1})
 	p.out.BaseOffset = appended.BaseOffset
 	p.out.LogAppendTime = appended.LogAppendTimeMs
 	p.out.LogStartOffset = appended.LogStartOffset
+	return nil
+}
+
+// failAppend fills in the response entry of records that the replica has refused.
+func (s *Server) failAppend(req *kmsg.ProduceRequest, p *produced, err error) {
+	code := s.code(err)
+	if code == kerr.TransactionAbortable.Code && req.Version < abortableProduceVersion {
+		code = kerr.InvalidTxnState.Code
+	}
+	p.fail(code, clientMessage(err))
+	p.out.ErrorRecords = errorRecords(err)
 }
 
 // find looks up the partition by topic id or name, depending on the version.
@@ -198,18 +229,17 @@ func (p *produced) find(find finder, version int16) (fsm.PartitionID, int16) {
 }
 
 // checkRecords checks the rules of the Produce API. The replica validates the contents of the batch.
-func checkRecords(records []byte, version int16) (code int16, message string) {
-	h, err := recordbatch.Parse(records)
-	switch {
-	case len(records) == 0:
+func (p *produced) checkRecords(version int16) (code int16, message string) {
+	switch h := &p.header; {
+	case len(p.records) == 0:
 		return kerr.InvalidRecord.Code, "the request has no record batch for this partition"
-	case err != nil:
-		code, _ := codeOf(err)
-		return code, clientMessage(err)
-	case h.Size() < int64(len(records)):
+	case p.malformed != nil:
+		code, _ := codeOf(p.malformed)
+		return code, clientMessage(p.malformed)
+	case h.Size() < int64(len(p.records)):
 		return kerr.InvalidRecord.Code, "the request has more than one record batch for this partition"
-	case h.IsTransactional():
-		return kerr.TransactionalIDAuthorizationFailed.Code, transactionsRefused
+	case h.IsTransactional() && (h.ProducerID < 0 || h.ProducerEpoch < 0 || h.BaseSequence < 0):
+		return kerr.InvalidRecord.Code, "a transactional batch needs a producer id, a producer epoch and a sequence number"
 	case h.Codec() == recordbatch.CodecZstd && version < zstdProduceVersion:
 		return kerr.UnsupportedCompressionType.Code, fmt.Sprintf("zstd requires Produce version %d or later", zstdProduceVersion)
 	default:

@@ -147,15 +147,6 @@ func TestProduceFailsPerPartition(t *testing.T) {
 	}
 }
 
-func TestProduceOfATransactionIsRefused(t *testing.T) {
-	req := produceTo("foo", 0, -1, batchOf(t, recordbatch.BuildOptions{}, "a"))
-	req.TransactionID = kmsg.StringPtr("tx")
-	got := ask[*kmsg.ProduceResponse](t, newTestServer(t, nil), req, 9).Topics[0].Partitions[0]
-	if got.ErrorCode != kerr.TransactionalIDAuthorizationFailed.Code || got.ErrorMessage == nil || *got.ErrorMessage != transactionsRefused {
-		t.Fatalf("%+v", got)
-	}
-}
-
 func TestProduceAllWaitsForTheISR(t *testing.T) {
 	tests := map[string]struct {
 		err  error

@@ -2,7 +2,7 @@ package kafka
 
 import (
 	"context"
-	"slices"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,21 +10,19 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// FindCoordinator, key 10, versions 0 to 4: returns the leader of a group's partition of __consumer_offsets.
+// FindCoordinator, key 10, versions 0 to 6: returns the leader of a group's partition of __consumer_offsets, or of a
+// transactional id's partition of __transaction_state.
 //
 // The first request creates that topic and waits for it. While the partition has no leader, clients get
-// COORDINATOR_NOT_AVAILABLE and retry.
-//
-// Transactional clients get TRANSACTIONAL_ID_AUTHORIZATION_FAILED, because they would retry other errors forever.
+// COORDINATOR_NOT_AVAILABLE and retry. Not supported: the share coordinator of version 6.
 var findCoordinatorAPI = api{
 	key:        10,
-	advertised: versions(0, 4),
-	served:     versions(0, 4),
+	advertised: versions(0, 6),
+	served:     versions(0, 6),
 	waits:      true,
-	guard:      guard{groups: authorizer.Describe},
+	guard:      guard{groups: authorizer.Describe, transactions: authorizer.Describe},
 	handle:     handled((*Server).findCoordinator),
 }
 
@@ -38,74 +36,74 @@ const (
 const severalCoordinatorsVersion = 4
 
 func (s *Server) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
-	resp := newResponse[*kmsg.FindCoordinatorResponse](req)
-	img := s.config.Image()
-	if _, made := img.TopicByName(group.OffsetsTopic); !made && c.asksForVisibleGroup(req) {
-		s.autoCreate.start([]*controllerv1.CreatableTopic{s.config.OffsetsTopic.creatable(img)}, c)
-		ctx, cancel := s.untilDraining(ctx)
-		s.autoCreate.await(ctx, group.OffsetsTopic)
-		cancel()
-		img = s.config.Image()
-	}
-	resp.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{}
-	if req.Version < severalCoordinatorsVersion {
-		found := s.coordinator(img, c, req.CoordinatorType, req.CoordinatorKey)
-		resp.ErrorCode, resp.ErrorMessage = found.ErrorCode, found.ErrorMessage
-		resp.NodeID, resp.Host, resp.Port = found.NodeID, found.Host, found.Port
-		return resp, nil
-	}
-	for _, key := range req.CoordinatorKeys {
-		found := s.coordinator(img, c, req.CoordinatorType, key)
-		found.Key = key
-		resp.Coordinators = append(resp.Coordinators, found)
-	}
-	return resp, nil
-}
-
-// asksForVisibleGroup reports whether the client may describe a requested group. Otherwise its request must not create
-// __consumer_offsets.
-func (c *call) asksForVisibleGroup(req *kmsg.FindCoordinatorRequest) bool {
 	keys := req.CoordinatorKeys
 	if req.Version < severalCoordinatorsVersion {
 		keys = []string{req.CoordinatorKey}
 	}
-	return req.CoordinatorType == coordinatorGroup && slices.ContainsFunc(keys, func(id string) bool {
-		return c.rights.Visible(authorizer.Describe, authorizer.Group(id))
-	})
+	name := group.OffsetsTopic
+	if req.CoordinatorType == coordinatorTransaction {
+		name = fsm.TransactionsTopic
+	}
+	all := make([]kmsg.FindCoordinatorResponseCoordinator, len(keys))
+	var img *fsm.Image // nil until a key is allowed: other requests must not create the topic
+	for i, key := range keys {
+		refusal, message := c.authorizeCoordinator(req.CoordinatorType, key)
+		if refusal != nil {
+			all[i] = noCoordinator(key, refusal, message)
+			continue
+		}
+		if img == nil {
+			s.createCoordinatorTopic(ctx, c, name)
+			img = s.config.Image()
+		}
+		all[i] = s.coordinator(img, c, name, key)
+	}
+	resp := newResponse[*kmsg.FindCoordinatorResponse](req)
+	if req.Version >= severalCoordinatorsVersion {
+		resp.Coordinators = all
+		return resp, nil
+	}
+	resp.ErrorCode, resp.ErrorMessage = all[0].ErrorCode, all[0].ErrorMessage
+	resp.NodeID, resp.Host, resp.Port = all[0].NodeID, all[0].Host, all[0].Port
+	return resp, nil
 }
 
-// coordinator returns the response entry for one key.
-func (s *Server) coordinator(img *fsm.Image, c *call, coordinatorType int8, key string) kmsg.FindCoordinatorResponseCoordinator {
-	found := kmsg.NewFindCoordinatorResponseCoordinator()
-	found.NodeID, found.Port = -1, -1
-	refuse := func(refusal *kerr.Error, message string) kmsg.FindCoordinatorResponseCoordinator {
-		found.ErrorCode, found.ErrorMessage = refusal.Code, kmsg.StringPtr(message)
-		return found
-	}
+// authorizeCoordinator returns nil if the client may look up the coordinator of a key.
+func (c *call) authorizeCoordinator(coordinatorType int8, key string) (_ *kerr.Error, message string) {
 	switch coordinatorType {
 	case coordinatorGroup:
 		if !c.authorizeGroup(key) {
-			return refuse(kerr.GroupAuthorizationFailed, notAuthorized)
+			return kerr.GroupAuthorizationFailed, notAuthorized
 		}
 	case coordinatorTransaction:
-		return refuse(kerr.TransactionalIDAuthorizationFailed, transactionsRefused)
+		if refusal := c.authorizeTransaction(key); refusal != "" {
+			return kerr.TransactionalIDAuthorizationFailed, refusal
+		}
 	default:
-		return refuse(kerr.InvalidRequest, "unknown coordinator type")
+		return kerr.InvalidRequest, "unknown coordinator type"
 	}
-	topic, ok := img.TopicByName(group.OffsetsTopic)
+	return nil, ""
+}
+
+func noCoordinator(key string, refusal *kerr.Error, message string) kmsg.FindCoordinatorResponseCoordinator {
+	return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: refusal.Code, ErrorMessage: &message}
+}
+
+// coordinator returns the response entry for one key. name is the coordinator's topic.
+func (s *Server) coordinator(img *fsm.Image, c *call, name, key string) kmsg.FindCoordinatorResponseCoordinator {
+	topic, ok := img.TopicByName(name)
 	if !ok {
-		return refuse(kerr.CoordinatorNotAvailable, s.autoCreate.offsetsTopicStatus())
+		return noCoordinator(key, kerr.CoordinatorNotAvailable, s.autoCreate.coordinatorTopicStatus(name))
 	}
 	id := fsm.PartitionID{Topic: topic.ID(), Partition: group.PartitionOf(key, topic.NumPartitions())}
 	if s.config.Replicas.Isolated(id) {
-		return refuse(kerr.CoordinatorNotAvailable, "this broker has lost contact with the cluster; ask another one")
+		return noCoordinator(key, kerr.CoordinatorNotAvailable, "this broker has lost contact with the cluster; ask another one")
 	}
 	p, _ := topic.Partition(id.Partition)
 	for b, l := range offeredBrokers(img, c.listener) {
 		if b.ID == p.Leader {
-			found.NodeID, found.Host, found.Port = b.ID, l.Host, int32(l.Port)
-			return found
+			return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: b.ID, Host: l.Host, Port: int32(l.Port)}
 		}
 	}
-	return refuse(kerr.CoordinatorNotAvailable, "the group's partition of "+group.OffsetsTopic+" has no leader")
+	return noCoordinator(key, kerr.CoordinatorNotAvailable, fmt.Sprintf("partition %d of %s has no leader", id.Partition, name))
 }

@@ -32,12 +32,12 @@ type autoCreator struct {
 	stopped bool
 	// creating maps each name in flight to a channel that is closed when the attempt finishes.
 	creating map[string]chan struct{}
-	// offsetsRefusal is the error of the last attempt to create __consumer_offsets, or nil.
-	offsetsRefusal *controllerv1.Error
+	// refusals maps an internal topic to the error of the last attempt to create it.
+	refusals map[string]*controllerv1.Error
 }
 
 func newAutoCreator(s *Server) *autoCreator {
-	return &autoCreator{server: s, creating: map[string]chan struct{}{}}
+	return &autoCreator{server: s, creating: map[string]chan struct{}{}, refusals: map[string]*controllerv1.Error{}}
 }
 
 // TopicDefaults configures the topics that this broker creates automatically: num.partitions and
@@ -90,9 +90,9 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	}
 	a.server.awaitMetadata(ctx, resp.GetMetadataOffset())
 	for _, t := range resp.GetTopics() {
-		if t.GetName() == group.OffsetsTopic {
+		if isInternalTopic(t.GetName()) {
 			a.mu.Lock()
-			a.offsetsRefusal = t.GetError()
+			a.refusals[t.GetName()] = t.GetError()
 			a.mu.Unlock()
 		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
@@ -157,17 +157,21 @@ func (a *autoCreator) stop() {
 	a.running.Wait()
 }
 
-// offsetsTopicStatus explains to a client why __consumer_offsets does not exist.
-func (a *autoCreator) offsetsTopicStatus() string {
+// coordinatorTopicStatus explains to a client why __consumer_offsets or __transaction_state does not exist.
+func (a *autoCreator) coordinatorTopicStatus(name string) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	e := a.offsetsRefusal
+	e := a.refusals[name]
 	if e == nil || e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
-		return group.OffsetsTopic + " is being created"
+		return name + " is being created"
 	}
-	text := "cannot create " + group.OffsetsTopic + ": " + e.GetMessage()
-	if e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR {
-		text += "; start more brokers or lower offsets.topic.replication.factor"
+	text := "cannot create " + name + ": " + e.GetMessage()
+	switch {
+	case e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR:
+		return text
+	case name == group.OffsetsTopic:
+		return text + "; start more brokers or lower offsets.topic.replication.factor"
+	default:
+		return text + "; start more brokers or lower transaction.state.log.replication.factor"
 	}
-	return text
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/txn"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
@@ -35,15 +36,20 @@ type Config struct {
 	Replicas Replicas
 	// Security holds the TLS and SASL settings by listener name. Other listeners are PLAINTEXT.
 	Security map[string]ListenerSecurity
-	// FollowerListeners names the listeners that accept fetches from followers.
+	// FollowerListeners names the listeners that accept fetches from followers, and the other requests of brokers.
 	FollowerListeners []string
 	// ProtectedListener names a listener that still accepts some connections at Limits.ConnectionsMax, so that clients
 	// of other listeners cannot lock out followers. It may be empty.
 	ProtectedListener string
 	// Groups coordinates the consumer groups of this broker.
 	Groups *group.Coordinator
-	// OffsetsTopic configures the creation of __consumer_offsets.
-	OffsetsTopic OffsetsTopic
+	// Transactions coordinates the transactional ids of this broker. Verifier asks the coordinator of any id, and Markers
+	// ends transactions in this broker's partitions.
+	Transactions *txn.Coordinator
+	Verifier     *txn.Verifier
+	Markers      *txn.MarkerWriter
+	// OffsetsTopic and TransactionsTopic configure the creation of __consumer_offsets and __transaction_state.
+	OffsetsTopic, TransactionsTopic CoordinatorTopic
 	// Controller forwards requests to the active controller.
 	Controller Controller
 	// Authorizer checks requests against the ACLs. If it is nil, every client may do everything.
@@ -62,6 +68,8 @@ type Config struct {
 type Replicas interface {
 	// Append appends one record batch to a partition that this broker leads. It must not retain records.
 	Append(id fsm.PartitionID, records []byte, opts replica.AppendOptions) (replica.Appended, error)
+	// BeginVerification must precede the append of a transactional batch. The result says whether to ask the coordinator.
+	BeginVerification(id fsm.PartitionID, w partlog.TxnWrite) (partlog.Verification, error)
 	// AwaitFlushed waits until the batches of durable partitions are on this broker's disk or ctx is done. It returns one
 	// result per batch.
 	AwaitFlushed(ctx context.Context, appended []replica.Appended) []error
@@ -129,6 +137,8 @@ func (c *Config) check() error {
 		missing = "Replicas"
 	case c.Groups == nil:
 		missing = "Groups"
+	case c.Transactions == nil || c.Verifier == nil || c.Markers == nil:
+		missing = "Transactions, Verifier or Markers"
 	case c.Controller == nil:
 		missing = "Controller"
 	case c.Logger == nil:

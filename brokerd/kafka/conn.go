@@ -46,6 +46,8 @@ type conn struct {
 	// nc is the socket, for deadlines and for closing it. Data goes through br and send, which add TLS.
 	nc       net.Conn
 	listener string
+	// number counts the server's connections from 1, in the order in which it accepted them (I28).
+	number uint64
 	identity
 	// security is nil on a PLAINTEXT listener. tls is set after the handshake, and writes to tlsSocket.
 	security  *securedListener
@@ -96,7 +98,7 @@ func (r request) isProduce() bool { return r.header.Key == kmsg.Produce.Int16() 
 func newConn(s *Server, nc net.Conn, listener string) *conn {
 	address := addressOf(nc.RemoteAddr())
 	return &conn{
-		server: s, nc: nc, listener: listener, identity: identity{principal: anonymous}, security: s.secured[listener],
+		server: s, nc: nc, listener: listener, number: s.accepted.Add(1), identity: identity{principal: anonymous}, security: s.secured[listener],
 		address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
 	}
 }

@@ -1,8 +1,8 @@
 // Package kafka implements the server side of the Kafka protocol, for clients and for other brokers.
 //
-// Handlers only translate. They read topics and leaders from the metadata image, pass records to package replica and
-// group requests to package group, and forward metadata changes to the active controller. [Config] lists these
-// dependencies.
+// Handlers only translate. They read topics and leaders from the metadata image, pass records to package replica,
+// group requests to package group and transactions to package txn, and forward metadata changes to the active
+// controller. [Config] lists these dependencies.
 //
 // # Goroutines
 //

@@ -88,6 +88,9 @@ func codeOf(err error) (code int16, known bool) {
 			return e.code.Code, true
 		}
 	}
+	if coded, ok := errors.AsType[*kerr.Error](err); ok {
+		return coded.Code, true
+	}
 	return kerr.UnknownServerError.Code, false
 }
 

@@ -47,7 +47,7 @@ func (s *Server) authorizedGroupRequest(ctx context.Context, c *call, group stri
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
 	// Kafka reports the host with a leading slash, as Java's InetAddress prints it.
-	groupCall := machine.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host}
+	groupCall := machine.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host, Connection: c.conn.number}
 	switch req.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
 		// These can wait for minutes. The coordinator copies what it needs and counts it against its own budget.
@@ -62,7 +62,7 @@ const offsetKeyBytesMax = 32 << 20
 // keysTooLarge reports whether a request would exceed offsetKeyBytesMax. Every offset record repeats the group id.
 func keysTooLarge(group string, req kmsg.Request, items int) bool {
 	switch req.(type) {
-	case *kmsg.OffsetCommitRequest, *kmsg.OffsetDeleteRequest:
+	case *kmsg.OffsetCommitRequest, *kmsg.OffsetDeleteRequest, *state.TxnCommit:
 		return int64(len(group))*int64(items) > offsetKeyBytesMax
 	default:
 		return false
@@ -72,7 +72,7 @@ func keysTooLarge(group string, req kmsg.Request, items int) bool {
 // requiresGroupID reports whether Kafka rejects an empty group id for this request type.
 func requiresGroupID(req kmsg.Request) bool {
 	switch req.(type) {
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.HeartbeatRequest, *kmsg.LeaveGroupRequest, *kmsg.OffsetDeleteRequest:
+	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.HeartbeatRequest, *kmsg.LeaveGroupRequest, *kmsg.OffsetDeleteRequest, *state.TxnCommit:
 		return true
 	default:
 		return false

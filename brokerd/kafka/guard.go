@@ -2,12 +2,14 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // guard states which right an API needs, and where it is checked. The check comes before any lookup by name, so that a
@@ -20,6 +22,8 @@ type guard struct {
 	topics authorizer.Operation
 	// groups is checked for each group by Server.groupRequest.
 	groups authorizer.Operation
+	// transactions is checked for each transactional id by call.authorizeTransaction.
+	transactions authorizer.Operation
 	// note explains the rule if the fields above do not.
 	note string
 }
@@ -40,7 +44,7 @@ func guardInHandler(rule string) guard { return guard{note: rule} }
 func guardNone(reason string) guard { return guard{note: reason} }
 
 func (g *guard) isZero() bool {
-	return g.cluster == 0 && g.topics == 0 && g.groups == 0 && g.note == ""
+	return g.cluster == 0 && g.topics == 0 && g.groups == 0 && g.transactions == 0 && g.note == ""
 }
 
 // authorization is the part of a call that authorizes it.
@@ -110,6 +114,24 @@ func (c *call) authorizeConfigs(op authorizer.Operation, kind kmsg.ConfigResourc
 // so that replication works before the first ACL exists.
 func (c *call) hasClusterAction() bool {
 	return c.isRegisteredBroker() || c.rights.Has(authorizer.ClusterAction, authorizer.Cluster())
+}
+
+// authorizeBroker checks that a request which only brokers send comes from one, by the rules of a follower's Fetch. A forged
+// marker or verification could end or begin the transaction of another client.
+func (c *call) authorizeBroker() bool {
+	switch s := c.server; {
+	case !c.hasClusterAction() && !c.rights.Authorize(authorizer.ClusterAction, authorizer.Cluster()): // logs the denial
+		return false
+	case !slices.Contains(s.config.FollowerListeners, c.listener):
+		s.limited.Warn("request of a broker rejected on a client listener", "request", kmsg.NameForKey(c.header.Key), "client", c.peer, "listener", c.listener,
+			"fix", "use the same inter.broker.listener.name on all brokers, or add the listener to follower.listeners")
+		return false
+	case !c.certifiedAsBroker(principal.AnyID):
+		return false
+	case c.conn.tls != nil && c.hasClusterAction(): // a broker whose certificate has no node name
+		c.conn.tls.KeepAfterExpiry()
+	}
+	return true
 }
 
 // clusterOperations returns the authorized operations on the cluster (KIP-430). Listing them needs Describe.

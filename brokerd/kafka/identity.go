@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/skiffmq/skiff/brokerd/sasl"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/authorizer"
@@ -132,7 +134,7 @@ func (c *call) isRegisteredBroker() bool {
 	})
 }
 
-// certifiedAsBroker reports whether the client's certificate lets it fetch for a broker, and logs a denial.
+// certifiedAsBroker reports whether the client's certificate lets it act as a broker, and logs a denial.
 //
 // The check applies where certificates can identify brokers: the listener asks for them, and ours has a node name.
 // Elsewhere only the authorizer decides, as in Kafka.
@@ -153,7 +155,7 @@ func (c *call) certifiedAsBroker(id int32) bool {
 	if err != nil {
 		// The event omits the claimed id. Otherwise a client could cause a new log line with each id.
 		c.server.audit.Denied(access.Event{
-			Client: authorizer.Client{Principal: conn.principal, Address: conn.address}, Request: "Fetch", Reason: access.ReasonWrongNode,
+			Client: authorizer.Client{Principal: conn.principal, Address: conn.address}, Request: kmsg.NameForKey(c.header.Key), Reason: access.ReasonWrongNode,
 		})
 	}
 	return err == nil

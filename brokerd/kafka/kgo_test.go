@@ -165,8 +165,8 @@ func TestKadmAdministers(t *testing.T) {
 	}
 }
 
-// Transactions must fail immediately instead of being retried forever.
-func TestKgoGetsClearErrorsForUnsupportedFeatures(t *testing.T) {
+// Below their level, transactions must fail immediately instead of being retried forever.
+func TestKgoGetsAClearErrorBelowTheLevelOfTransactions(t *testing.T) {
 	_, address := singleBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

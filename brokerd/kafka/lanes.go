@@ -45,7 +45,7 @@ func (c *conn) laneOf(req request, size int) *budget {
 		return lanes.admin
 	case c.isFollower(req.header):
 		return lanes.replication
-	case size > freeFrameBytes:
+	case size > freeFrameBytes && !c.isTransactionPeer(req.header):
 		return lanes.large
 	default:
 		return lanes.small
@@ -55,15 +55,31 @@ func (c *conn) laneOf(req request, size int) *budget {
 // isFollower reports whether a request is the Fetch of a follower, before its body has arrived. The client id separates
 // followers from consumers where every client has ClusterAction.
 func (c *conn) isFollower(header wire.RequestHeader) bool {
+	return header.Key == kmsg.Fetch.Int16() && strings.HasPrefix(header.ClientID, "broker-") && strings.HasSuffix(header.ClientID, "-fetcher") &&
+		c.mayBeBroker(header)
+}
+
+// isTransactionPeer reports whether a request has the verifications or the markers of a broker, before its body has
+// arrived. Producers wait for these, so they have no quota and never queue behind the large frames of clients.
+func (c *conn) isTransactionPeer(header wire.RequestHeader) bool {
+	return isBetweenBrokers(header) && c.mayBeBroker(header)
+}
+
+// isBetweenBrokers reports whether a request is of a kind that carries verifications or markers.
+func isBetweenBrokers(header wire.RequestHeader) bool {
+	return header.Key == kmsg.WriteTxnMarkers.Int16() || header.Key == kmsg.AddPartitionsToTxn.Int16() && header.Version >= verificationVersion
+}
+
+// mayBeBroker reports whether the listener accepts the requests of brokers, and the client has the right to send them.
+func (c *conn) mayBeBroker(header wire.RequestHeader) bool {
 	config := &c.server.config
-	if header.Key != kmsg.Fetch.Int16() || !strings.HasPrefix(header.ClientID, "broker-") || !strings.HasSuffix(header.ClientID, "-fetcher") ||
-		!slices.Contains(config.FollowerListeners, c.listener) {
+	if !slices.Contains(config.FollowerListeners, c.listener) {
 		return false
 	}
 	if c.isBroker || config.Authorizer == nil {
 		return true
 	}
-	rights := config.Authorizer.Rights(authorizer.Client{Principal: c.principal, Address: c.address}, "Fetch")
+	rights := config.Authorizer.Rights(authorizer.Client{Principal: c.principal, Address: c.address}, kmsg.NameForKey(header.Key))
 	return rights.Has(authorizer.ClusterAction, authorizer.Cluster())
 }
 

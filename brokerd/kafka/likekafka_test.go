@@ -95,8 +95,8 @@ func TestListConfigResources(t *testing.T) {
 	}
 }
 
-// Tools must get empty results instead of an unsupported API.
-func TestThereAreNoTransactions(t *testing.T) {
+// Tools must get results before the first transaction has created __transaction_state.
+func TestTransactionsAreListedWithoutTheirTopic(t *testing.T) {
 	ts := newTestServer(t, nil)
 	list := kmsg.NewPtrListTransactionsRequest()
 	list.StateFilters = []string{"Ongoing", "Nonsense"}
@@ -110,7 +110,7 @@ func TestThereAreNoTransactions(t *testing.T) {
 	describe := kmsg.NewPtrDescribeTransactionsRequest()
 	describe.TransactionalIDs = []string{"a", ""}
 	states := ask[*kmsg.DescribeTransactionsResponse](t, ts, describe, 0).TransactionStates
-	if len(states) != 2 || states[0].ErrorCode != kerr.TransactionalIDNotFound.Code || states[1].ErrorCode != kerr.InvalidRequest.Code {
+	if len(states) != 2 || states[0].ErrorCode != kerr.NotCoordinator.Code || states[1].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("described %+v", states)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -62,6 +63,9 @@ type Server struct {
 	authenticating *connlimit.Queue
 	// audit logs denials by certificate, which also occur without an authorizer.
 	audit *access.Audit
+
+	// accepted is the number of the latest connection.
+	accepted atomic.Uint64
 
 	// serial is a semaphore for the APIs with api.serial.
 	serial chan struct{}
@@ -254,6 +258,10 @@ func (s *Server) logEnd(c *conn, err error) {
 	}
 	if errors.Is(err, errGone) {
 		s.logger.Trace("connection ended", "client", c.peer(), "reason", err)
+		return
+	}
+	if errors.Is(err, errLateRequest) { // also the normal result of a coordinator's move
+		s.logger.Debug("connection closed", "client", c.peer(), "reason", err)
 		return
 	}
 	s.counters.broken.Add(1)

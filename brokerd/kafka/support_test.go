@@ -318,6 +318,7 @@ func (ts *testServer) setImage(img *fsm.Image) {
 	close(ts.moved)
 	ts.moved = make(chan struct{})
 	ts.config.Groups.Apply(img)
+	ts.config.Transactions.Apply(img)
 }
 
 func (ts *testServer) image() *fsm.Image {
@@ -341,25 +342,6 @@ func (ts *testServer) await(ctx context.Context, offset int64) error {
 			return ctx.Err()
 		}
 	}
-}
-
-// logBuffer collects the log.
-type logBuffer struct {
-	mu    sync.Mutex
-	lines []string
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.lines = append(b.lines, string(p))
-	return len(p), nil
-}
-
-func (b *logBuffer) all() []string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.lines)
 }
 
 // newTestServer returns a server for broker 1. Its image has brokers 1 and 2, and the topic "foo" with id uuid(7) and
@@ -393,7 +375,7 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 		Groups: group.New(group.Config{
 			NodeID: 1, Replicas: ts.replicas, Limits: state.Limits{InitialRebalanceDelay: -1, SessionMin: time.Millisecond}, Logger: hclog.NewNullLogger(),
 		}),
-		OffsetsTopic:      OffsetsTopic{Partitions: 3},
+		OffsetsTopic:      CoordinatorTopic{Partitions: 3},
 		FollowerListeners: []string{"PLAINTEXT", "INSIDE"},
 		Controller:        ts.controller,
 		Logger:            hclog.New(&hclog.LoggerOptions{Output: ts.logged, Level: hclog.Info}),
@@ -401,6 +383,7 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 	if change != nil {
 		change(&config)
 	}
+	ts.addTransactions(tb, &config)
 	var err error
 	if ts.Server, err = New(config); err != nil {
 		tb.Fatal(err)

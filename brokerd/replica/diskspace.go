@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -19,8 +20,8 @@ import (
 //	free space         the broker
 //	below 2 reserves   applies retention every reclaimInterval
 //	below 1 reserve    refuses producers, and makes its leaders refuse them
-//	below 1/2          stops copying records, except committed offsets
-//	below 1/4          also refuses committed offsets, and stops compacting
+//	below 1/2          stops copying records, except those of coordinators
+//	below 1/4          also refuses the records of coordinators, and stops compacting
 //
 // The second step comes before the third, so that a follower can still copy what its leader has already accepted.
 const (
@@ -37,9 +38,6 @@ const (
 	probeFile  = "space-probe.tmp"
 	probeBytes = 1 << 20
 )
-
-// offsetsTopic holds the committed offsets of consumer groups. Its appends are urgent.
-const offsetsTopic = "__consumer_offsets"
 
 // A follower reports its free space in the partition's byte limit of each Fetch request, like a TCP receive window.
 // A leader of an older release treats these values as ordinary limits.
@@ -198,7 +196,8 @@ func (p *Partition) fetchBytes() int {
 		return fetchPartitionBytesMax
 	}
 	s := &p.dir.space
-	if s.exhausted() || p.topic != offsetsTopic && (s.rejected.Load() || s.free.Load() < s.reserve()/2) {
+	urgent := p.topic == fsm.OffsetsTopic || p.topic == fsm.TransactionsTopic // a full disk must not stop the coordinators
+	if s.exhausted() || !urgent && (s.rejected.Load() || s.free.Load() < s.reserve()/2) {
 		return fetchBytesPaused
 	}
 	return fetchBytesLow

@@ -75,6 +75,18 @@ type Broker struct {
 	Limits Limits
 	// Groups are the settings of consumer groups.
 	Groups Groups
+	// Transactions are the settings of the transaction coordinator.
+	Transactions Transactions
+}
+
+// Transactions are the settings of transactions and of the topic that holds their state.
+type Transactions struct {
+	// TimeoutMax bounds the transaction timeout that a producer may request.
+	TimeoutMax time.Duration
+	// IDExpiration is how long a transactional id is kept after its last transaction.
+	IDExpiration time.Duration
+	// These apply when __transaction_state is created. If TopicReplicas is 0, it gets one replica per broker, up to 3.
+	TopicPartitions, TopicReplicas, TopicMinISR, TopicSegmentBytes int32
 }
 
 // Groups are the settings of consumer groups and of the topic that holds their offsets.
@@ -127,6 +139,7 @@ func (v *Values) broker() (*Broker, error) {
 		StrayRetention:            v.millis("log.stray.retention.ms"),
 		StrayFreeBytesMin:         v.int64("log.stray.free.bytes.min"),
 		DirectoryFailureTimeout:   v.millis("log.dir.failure.timeout.ms"),
+		Transactions:              v.transactions(),
 		ProducerExpiration:        v.millis("producer.id.expiration.ms"),
 		RequestBytesMax:           v.int32("socket.request.max.bytes"),
 		ConnectionIdleMax:         v.millis("connections.max.idle.ms"),
@@ -180,6 +193,20 @@ func (v *Values) groups() Groups {
 		g.TopicReplicas = v.int32("offsets.topic.replication.factor")
 	}
 	return g
+}
+
+func (v *Values) transactions() Transactions {
+	t := Transactions{
+		TimeoutMax:        v.millis("transaction.max.timeout.ms"),
+		IDExpiration:      v.millis("transactional.id.expiration.ms"),
+		TopicPartitions:   v.int32("transaction.state.log.num.partitions"),
+		TopicMinISR:       v.int32("transaction.state.log.min.isr"),
+		TopicSegmentBytes: v.int32("transaction.state.log.segment.bytes"),
+	}
+	if v.given("transaction.state.log.replication.factor") {
+		t.TopicReplicas = v.int32("transaction.state.log.replication.factor")
+	}
+	return t
 }
 
 // heartbeat returns the configured heartbeat interval, or one sixth of the session timeout.

@@ -11,7 +11,7 @@ import (
 // unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
 	"config.providers.", "confluent.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
-	"principal.builder.", "remote.", "share.", "telemetry.", "transaction.", "zookeeper.",
+	"principal.builder.", "remote.", "share.", "telemetry.", "zookeeper.",
 	"sasl.kerberos.", "sasl.login.", "sasl.oauthbearer.assertion.", "sasl.oauthbearer.client.", "sasl.oauthbearer.jwt.",
 }
 
@@ -63,7 +63,9 @@ var unusedKeys = []string{
 	"ssl.engine.factory.class", "ssl.keymanager.algorithm", "ssl.protocol", "ssl.provider", "ssl.secure.random.implementation", "ssl.trustmanager.algorithm",
 	"socket.connection.setup.timeout.max.ms", "socket.connection.setup.timeout.ms", "socket.listen.backlog.size",
 	"socket.receive.buffer.bytes", "socket.send.buffer.bytes", "unclean.leader.election.interval.ms",
-	"transactional.id.expiration.ms", "unstable.api.versions.enable", "unstable.feature.versions.enable",
+	"transaction.abort.timed.out.transaction.cleanup.interval.ms", "transaction.partition.verification.enable",
+	"transaction.remove.expired.transaction.cleanup.interval.ms", "transaction.state.log.load.buffer.size", "transaction.two.phase.commit.enable",
+	"unstable.api.versions.enable", "unstable.feature.versions.enable",
 }
 
 // unusedKey reports whether key is a Kafka key that Skiff ignores.

@@ -19,6 +19,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
@@ -142,8 +143,13 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg), ProducerExpiration: cfg.ProducerExpiration,
 		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics, AutoCreated: kafka.TopicDefaults(cfg.Topic), Access: cfg.Access,
 		Groups: groupLimits(cfg.Groups), CommitTimeout: cfg.Groups.CommitTimeout,
-		OffsetsTopic: kafka.OffsetsTopic{
+		OffsetsTopic: kafka.CoordinatorTopic{
 			Partitions: cfg.Groups.TopicPartitions, Replicas: int16(cfg.Groups.TopicReplicas), SegmentBytes: cfg.Groups.TopicSegmentBytes, //nolint:gosec // the key's range bounds it
+		},
+		Transactions: txnstate.Limits{TimeoutMax: cfg.Transactions.TimeoutMax, IDExpiration: cfg.Transactions.IDExpiration},
+		TransactionsTopic: kafka.CoordinatorTopic{
+			Partitions: cfg.Transactions.TopicPartitions, SegmentBytes: cfg.Transactions.TopicSegmentBytes,
+			Replicas: int16(cfg.Transactions.TopicReplicas), MinISR: int16(cfg.Transactions.TopicMinISR), //nolint:gosec // the keys' ranges bound them
 		},
 		Limits:      serverLimits(cfg),
 		MemoryLimit: memoryLimit,

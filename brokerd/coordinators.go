@@ -1,0 +1,49 @@
+package brokerd
+
+import (
+	"context"
+
+	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/brokerd/txn"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// assembleCoordinators creates the coordinators of groups and transactions. They use the Kafka server only after
+// applyCoordinators, so it can be created later.
+func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
+	budgets, logger := BudgetsFor(b.cfg.MemoryLimit), b.logger.Named("txn")
+	nextConnection := func() uint64 { return b.server.NextConnection() }
+	groupLimits := b.cfg.Groups
+	groupLimits.TransactionTimeoutMax = b.cfg.Transactions.TimeoutMax
+	b.groups = group.New(group.Config{
+		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: groupLimits, CommitTimeout: b.cfg.CommitTimeout,
+		MemberBytesMax: budgets.Groups, NextConnection: nextConnection, Logger: b.logger.Named("group"),
+	})
+	peers := txn.Peers{
+		NodeID: b.cfg.NodeID, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial, Security: b.cfg.interBrokerSecurity(), Image: b.metadata.Image, Logger: logger,
+	}
+	writer := &txn.MarkerWriter{Replicas: b.replicas, Groups: b.groups}
+	b.markers = txn.NewMarkerSender(peers, writer)
+	b.transactions = txn.New(txn.Config{
+		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Transactions, BytesMax: budgets.Transactions, SendMarkers: b.markers.Send, Logger: logger,
+		NextProducerID: func(ctx context.Context) (int64, error) { return b.server.NextProducerID(ctx) },
+		NextConnection: nextConnection,
+	})
+	b.verifier = txn.NewVerifier(peers, b.transactions.Verify)
+	return writer
+}
+
+// applyCoordinators passes on an image that the replica manager has applied.
+func (b *Broker) applyCoordinators(img *fsm.Image) {
+	b.groups.Apply(img)
+	b.markers.Apply(img)
+	b.transactions.Apply(img)
+}
+
+// closeCoordinators stops the coordinators, so that they no longer write to the logs. It may be called more than once.
+func (b *Broker) closeCoordinators() {
+	b.verifier.Close()
+	b.transactions.Close()
+	b.markers.Close()
+	b.groups.Close()
+}

@@ -1,0 +1,81 @@
+package kafka
+
+import (
+	"context"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+// CoordinatorTopic configures the creation of __consumer_offsets or __transaction_state. Zero values select the defaults.
+type CoordinatorTopic struct {
+	// Partitions is the partition count. Default 50.
+	Partitions int32
+	// Replicas is the replication factor. Zero means 3, or the number of brokers if that is smaller.
+	Replicas int16
+	// MinISR is min.insync.replicas of __transaction_state, capped at the replication factor. Default 2.
+	MinISR int16
+	// SegmentBytes is the size at which a segment is closed. Default 100 MiB.
+	SegmentBytes int32
+}
+
+const (
+	coordinatorPartitionsDefault   = 50
+	coordinatorReplicasDefault     = 3
+	coordinatorMinISRDefault       = 2
+	coordinatorSegmentBytesDefault = 100 << 20
+	// coordinatorMessageBytesMax is large because one record holds the subscriptions and assignments of a whole group,
+	// which can have thousands of members.
+	coordinatorMessageBytesMax = 16 << 20
+)
+
+// createCoordinatorTopic creates __consumer_offsets or __transaction_state if it is missing, and waits for the attempt.
+func (s *Server) createCoordinatorTopic(ctx context.Context, c *call, name string) {
+	img := s.config.Image()
+	if _, exists := img.TopicByName(name); exists {
+		return
+	}
+	settings := s.config.OffsetsTopic
+	if name == fsm.TransactionsTopic {
+		settings = s.config.TransactionsTopic
+	}
+	s.autoCreate.start([]*controllerv1.CreatableTopic{settings.creatable(img, name)}, c)
+	ctx, cancel := s.untilDraining(ctx)
+	defer cancel()
+	s.autoCreate.await(ctx, name)
+}
+
+// creatable returns the definition of the topic. Fenced brokers count toward the default replication factor, so that a
+// cluster that is still starting does not get a single replica.
+//
+// A lost record of __transaction_state could tear a transaction, so that topic survives a power failure of all replicas.
+// __consumer_offsets must not: its offsets would outlive the application's output, and the application would skip input.
+func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.CreatableTopic {
+	setDefault(&t.Partitions, coordinatorPartitionsDefault)
+	setDefault(&t.MinISR, coordinatorMinISRDefault)
+	setDefault(&t.SegmentBytes, coordinatorSegmentBytesDefault)
+	if t.Replicas == 0 {
+		for range img.Brokers() {
+			t.Replicas = min(t.Replicas+1, coordinatorReplicasDefault)
+		}
+	}
+	configs := []*controllerv1.TopicConfig{
+		{Key: topicconfig.MaxMessageBytes, Value: proto.String(strconv.Itoa(coordinatorMessageBytesMax))},
+		{Key: topicconfig.CleanupPolicy, Value: proto.String("compact")},
+		{Key: topicconfig.RetentionMs, Value: proto.String("-1")},
+		{Key: topicconfig.RetentionBytes, Value: proto.String("-1")},
+		{Key: topicconfig.SegmentBytes, Value: proto.String(strconv.Itoa(int(t.SegmentBytes)))},
+	}
+	if name == fsm.TransactionsTopic {
+		configs = append(configs,
+			&controllerv1.TopicConfig{Key: topicconfig.MinInSyncReplicas, Value: proto.String(strconv.Itoa(int(min(t.MinISR, t.Replicas))))},
+			&controllerv1.TopicConfig{Key: topicconfig.FlushMessages, Value: proto.String("1")},
+			&controllerv1.TopicConfig{Key: topicconfig.UncleanLeaderElectionEnable, Value: proto.String("false")},
+		)
+	}
+	return &controllerv1.CreatableTopic{Name: name, NumPartitions: t.Partitions, ReplicationFactor: int32(t.Replicas), Configs: configs}
+}

@@ -1,0 +1,70 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
+	"github.com/skiffmq/skiff/brokerd/txn/state"
+	"github.com/skiffmq/skiff/fsm/authorizer"
+)
+
+// verifyTimeout bounds the verification of a request. A Produce request holds its records in memory meanwhile.
+const verifyTimeout = time.Second
+
+// errLateRequest closes the connection of a request that a coordinator has not executed (I28). A client that is still
+// waiting connects again and retries.
+var errLateRequest = errors.New("a transactional request may be late, because its producer has used a newer connection or its coordinator has moved")
+
+// authorizeTransaction checks the guard's operation on a transactional id, and the cluster's level. If it returns a
+// message, the response is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Clients would retry any other error forever.
+func (c *call) authorizeTransaction(id string) (refusal string) {
+	if !c.rights.Authorize(c.guard.transactions, authorizer.TransactionalID(id)) {
+		return notAuthorized
+	}
+	if err := c.server.checkLevel("a transaction"); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// transactionRequest passes a request to the transaction coordinator. The caller has called authorizeTransaction.
+func (s *Server) transactionRequest(ctx context.Context, c *call, id string, req kmsg.Request) (kmsg.Response, error) {
+	resp := s.config.Transactions.Handle(ctx, id, machine.Call{Request: req, Connection: c.conn.number})
+	if resp == nil {
+		return nil, errLateRequest
+	}
+	return resp, nil
+}
+
+func transactionDenied(req kmsg.Request) kmsg.Response {
+	return state.Refuse(req, kerr.TransactionalIDAuthorizationFailed)
+}
+
+// finalRefusal translates a coordinator's refusal of a verification for the producer. It returns nil if the producer should
+// retry. abortable says whether the producer's version has TRANSACTION_ABORTABLE (KIP-890).
+func finalRefusal(refusal *kerr.Error, abortable bool) *kerr.Error {
+	switch refusal {
+	case kerr.ProducerFenced:
+		return kerr.InvalidProducerEpoch
+	case kerr.InvalidProducerIDMapping, kerr.InvalidRequest:
+		return refusal
+	case kerr.TransactionAbortable:
+		if abortable {
+			return refusal
+		}
+		return kerr.InvalidTxnState
+	default:
+		return nil
+	}
+}
+
+// NextConnection returns the number of the next connection that the server accepts.
+func (s *Server) NextConnection() uint64 { return s.accepted.Load() + 1 }
+
+// NextProducerID returns a producer id that is unique in the cluster. It waits for the controller if necessary.
+func (s *Server) NextProducerID(ctx context.Context) (int64, error) { return s.producerIDs.next(ctx) }
