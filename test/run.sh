@@ -77,6 +77,10 @@ suite() {
 		verbose 20m TestPythonAndJavaClients ./test/security
 		verbose 20m 'TestOperationsPage/kafka|TestQuorumTool' ./test/operations
 		;;
+	long/kafka) ## run Apache Kafka's own integration tests (needs a JDK and mvn; RUN=Class or Class#method, ARGS=-help)
+		build_skiff
+		go run ./test/kafka -skiff "$SKIFF_BIN" -tools "${TOOLS:-bin/tools}" -run "${RUN:-}" "${args[@]:1}"
+		;;
 	long/streams) ## run a Kafka Streams word count, and check that its repartition topic is purged (needs a JDK and mvn)
 		make --no-print-directory build
 		test/conformance/streams/run.sh bin/skiff

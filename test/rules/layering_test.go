@@ -106,6 +106,7 @@ var layers = []string{
 	"test/harness",
 	"test/crash",
 	"test/conformance",
+	"test/kafka",
 	"test/mutants",
 	"test/torture",
 	"test/e2e",

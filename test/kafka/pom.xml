@@ -1,0 +1,109 @@
+<!-- Apache Kafka's compiled tests, and what they need to run. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>com.github.skiffmq</groupId>
+  <artifactId>kafka-tests</artifactId>
+  <version>1</version>
+  <packaging>pom</packaging>
+  <properties>
+    <kafka>4.4.0</kafka>
+  </properties>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka_2.13</artifactId>
+      <version>${kafka}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-tools</artifactId>
+      <version>${kafka}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-streams</artifactId>
+      <version>${kafka}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-test-common-runtime</artifactId>
+      <version>${kafka}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka_2.13</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-tools</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-server</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-server-common</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-clients</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-metadata</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-storage</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-raft</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-group-coordinator</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-streams</artifactId>
+      <version>${kafka}</version> <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-clients</artifactId>
+      <version>${kafka}</version> <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-server-common</artifactId>
+      <version>${kafka}</version> <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-metadata</artifactId>
+      <version>${kafka}</version> <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-storage</artifactId>
+      <version>${kafka}</version> <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-server</artifactId>
+      <version>${kafka}</version> <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId> <artifactId>kafka-streams</artifactId>
+      <version>${kafka}</version> <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.mockito</groupId> <artifactId>mockito-core</artifactId>
+      <version>5.20.0</version>
+    </dependency>
+    <dependency>
+      <groupId>org.ow2.asm</groupId> <artifactId>asm-commons</artifactId>
+      <version>9.8</version>
+    </dependency>
+    <dependency>
+      <groupId>org.bouncycastle</groupId> <artifactId>bcpkix-jdk18on</artifactId>
+      <version>1.83</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId> <artifactId>slf4j-simple</artifactId>
+      <version>1.7.36</version>
+    </dependency>
+  </dependencies>
+</project>
