@@ -189,11 +189,14 @@ func (c *checker) tuned(r *controllerv1.AlterConfigsResource) (map[string]string
 			return was, code
 		}
 	}
-	for key, value := range now {
-		k := findKnob(r.GetType(), key)
+	for _, key := range slices.Sorted(maps.Keys(now)) {
+		bad := !findKnob(r.GetType(), key).good(now[key])
 		single := r.GetType() == ofBroker && r.GetName() != clusterConfigs
-		if !k.good(value) || single && (key == keyUnclean || key == keyMinISR && c.settings.elr) {
+		if bad && r.GetType() == ofTopic || single && (key == keyUnclean || key == keyMinISR && c.settings.elr) {
 			return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
+		}
+		if bad {
+			return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST
 		}
 	}
 	if r.GetType() == ofTopic && now[keyMinISR] != was[keyMinISR] && c.exceedsFactor(r.GetName(), now[keyMinISR]) {
