@@ -155,6 +155,7 @@ func (l *Log) Clean(p CleanPolicy) (Cleaned, error) {
 	l.writer.lock()
 	err := l.writable()
 	c.generation, c.v = l.generation.Load(), l.view.Load()
+	c.p.UpTo = min(p.UpTo, l.producers.txns.oldestOpen()) // a truncation may have reopened a transaction
 	l.writer.unlock()
 	if err == nil {
 		err = c.run()
@@ -290,7 +291,7 @@ func (c *compaction) buildOffsetMap(from, end int64) error {
 // rememberProducers fills c.remembered. The headers of those batches must stay, so that a new replica can rebuild the
 // producer state from the log. Kafka keeps only each producer's last batch; we keep all five that can be retried.
 func (c *compaction) rememberProducers() error {
-	ps, err := c.l.replay(c.v.segments, c.end)
+	ps, err := c.l.replay(c.v, c.end)
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,8 @@
 // Package partlog stores the record batches of one partition on disk, like Kafka's UnifiedLog.
 //
 // Batches are stored in Kafka's wire format (v2), so produce and fetch need no conversion. A log is a directory of
-// segment files and a few smaller files: offset and time indexes, the leader epoch history, and snapshots of the
-// idempotent producers. The segments are the source of truth, and damaged smaller files are rebuilt from them.
+// segment files and a few smaller files: indexes, the leader epoch history, and snapshots of the producers and their
+// transactions. The segments are the source of truth, and damaged smaller files are rebuilt from them.
 // docs/internals/formats/partition-log.md describes every file.
 //
 // The package has no notion of roles, the ISR or the high watermark. Package replica handles those, and passes in a
@@ -25,6 +25,12 @@
 //
 // A full disk does not fail a log. Appends return ErrNoSpace, and everything that frees space still works (nospace.go).
 //
+// # Transactions
+//
+// The leader checks how a transaction begins (verification.go) and how it ends (marker.go). Every replica derives the
+// open transactions and the last stable offset from its batches (transactions.go). A read_committed read also gets the
+// aborted transactions (aborts.go), and compaction removes them (compact_transactions.go).
+//
 // # Concurrency
 //
 // A Log is safe for concurrent use. Readers normally take no lock: they use an immutable list of segments and
@@ -40,6 +46,7 @@
 //	000.log               a sealed segment with offsets 0 to 499                segment.go
 //	000.index             offset -> file position                               index.go
 //	000.timeindex         timestamp -> offset                                   index.go
+//	000.aborted           its aborted transactions, if it is transactional      aborts_file.go
 //	500.snapshot          the producer state after offset 499                   producers_snapshot.go
 //	500.log               the active segment; its index is in memory
 //

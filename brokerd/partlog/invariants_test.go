@@ -1,6 +1,7 @@
 package partlog
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -20,4 +21,20 @@ func TestAssertionsFire(t *testing.T) {
 
 	l.assertLossReported(10)
 	invariants.Expect(t, 17, func() { l.assertLossReported(11) })
+
+	data, err := recordbatch.Build([]recordbatch.Record{{}}, recordbatch.BuildOptions{
+		BaseOffset: 10, Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 7},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	read := func(commit bool, aborted ...AbortedTxn) {
+		marker := recordbatch.Marker{ProducerID: 7, Commit: commit}.Batch(0)
+		recordbatch.SetPosition(marker, 11, 0)
+		l.assertAbortsListed(ReadInfo{Records: slices.Concat(data, marker), Aborted: aborted})
+	}
+	read(true)
+	read(false, AbortedTxn{7, 10})
+	invariants.Expect(t, 25, func() { read(false) })
+	invariants.Expect(t, 25, func() { read(true, AbortedTxn{7, 4}) })
 }

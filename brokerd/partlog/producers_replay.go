@@ -15,7 +15,7 @@ import (
 // loadProducers rebuilds the state that appends extend, for a log that ends at end. l.writer must be held, or the log
 // must not be in use yet.
 func (l *Log) loadProducers(v *view, end int64) error {
-	ps, err := l.replay(v.segments, end)
+	ps, err := l.replay(v, end)
 	if err != nil {
 		return err
 	}
@@ -34,16 +34,17 @@ func (l *Log) loadProducers(v *view, end int64) error {
 // Replayed producers count as seen now. A restart can therefore delay their expiration.
 //
 // A corrupt batch normally costs only duplicate detection. While a transaction is open it is an error, because it may
-// hide the marker.
-func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
-	ps, from, err := l.newestSnapshot(segments[0].base, end)
+// hide the marker. Segments below the log start offset are exempt: they may never have been flushed.
+func (l *Log) replay(v *view, end int64) (*producers, error) {
+	ps, from, err := l.newestSnapshot(v.segments[0].base, end)
 	if err != nil {
 		return nil, err
 	}
 	nowMs := l.opts.Now().UnixMilli()
 	reached := NoOffset
-	for i, s := range segments {
-		if i+1 < len(segments) && segments[i+1].base <= from {
+	first := v.indexOf(v.start)
+	for i, s := range v.segments {
+		if i+1 < len(v.segments) && v.segments[i+1].base <= from {
 			continue
 		}
 		if reached != NoOffset && reached != s.base {
@@ -56,7 +57,7 @@ func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
 				ps.updateTransaction(h, marker, nowMs)
 			}
 		})
-		if err != nil && (!errors.Is(err, ErrCorruptBatch) || len(ps.txns.open) > 0) {
+		if err != nil && (!errors.Is(err, ErrCorruptBatch) || len(ps.txns.open) > 0 && i >= first) {
 			return nil, err
 		}
 	}
@@ -91,7 +92,7 @@ func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 func (s *segment) replay(from, end int64, apply func(h recordbatch.Header, marker *recordbatch.Marker)) (reached int64, err error) {
 	reached = s.base
 	err = s.withFile(func(file File) error {
-		w := s.walker(file, make([]byte, min(scanWindowBytes, s.size.Load())), 0)
+		w := s.walker(file, s.scanWindow(), 0)
 		for reached < end {
 			h, err := w.header()
 			if errors.Is(err, io.EOF) || err == nil && h.LastOffset() >= end {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/internal/invariants"
 )
 
 // readRetries is the number of lock-free attempts of a read. After that it takes l.writer, so it cannot starve.
@@ -56,6 +57,9 @@ func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
 			}
 			return err
 		})
+		if invariants.Enabled && err == nil && r.ListAborted {
+			l.assertAbortsListed(info)
+		}
 		if err == nil && r.refused && len(skipped.Records) > 0 {
 			return skipped, nil // lets the client advance past the empty batches
 		}

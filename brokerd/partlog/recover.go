@@ -117,7 +117,7 @@ func (r *recovery) walk() (bad int, position int64, reason, err error) {
 func (r *recovery) walkSegment(s *segment) (position int64, err error) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
 	err = s.withFile(func(file File) error {
-		w := s.walker(file, make([]byte, scanWindowBytes), 0)
+		w := s.walker(file, s.scanWindow(), 0)
 		defer func() { position = w.position }()
 		for {
 			h, err := w.header()
@@ -217,7 +217,7 @@ func (r *recovery) lostTo(bad int, position int64) int64 {
 	lost := NoOffset
 	for _, s := range r.segments[bad:] {
 		err := s.withFile(func(file File) error {
-			w := s.walker(file, make([]byte, scanWindowBytes), position)
+			w := s.walker(file, s.scanWindow(), position)
 			for {
 				h, err := w.header()
 				if err != nil {

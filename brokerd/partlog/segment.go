@@ -114,6 +114,11 @@ func (s *segment) walker(file File, window []byte, position int64) walker {
 	return walker{file: file, position: position, limit: s.size.Load(), window: window}
 }
 
+// scanWindow returns a buffer for a walk through the whole segment.
+func (s *segment) scanWindow() []byte {
+	return make([]byte, min(max(s.size.Load(), seekWindowBytes), scanWindowBytes))
+}
+
 // create creates the file of a new segment, unless it has done so before. Log.writer must be held.
 func (s *segment) create() error {
 	if !s.log.missing() {

@@ -108,7 +108,7 @@ func (s *segment) useFiles(entries int) {
 func (s *segment) buildIndex() (indexBuilder, error) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
 	err := s.withFile(func(file File) error {
-		w := s.walker(file, make([]byte, scanWindowBytes), 0)
+		w := s.walker(file, s.scanWindow(), 0)
 		for {
 			h, err := w.header()
 			if errors.Is(err, io.EOF) || errors.Is(err, ErrCorruptBatch) {

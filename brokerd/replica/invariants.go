@@ -16,6 +16,11 @@ func (p *Partition) assertLeader(oldHigh int64) {
 	if l.high < oldHigh {
 		invariants.Failf(12, "%s: high watermark fell from %d to %d", p.name(), oldHigh, l.high)
 	}
+	start, stable := p.log.StartOffset(), p.lastStableOffset()
+	if stable < max(start, l.stable) || stable > l.high {
+		invariants.Failf(25, "%s: last stable offset %d after %d, with log start offset %d and high watermark %d", p.name(), stable, l.stable, start, l.high)
+	}
+	l.stable = stable
 	// A new leader inherits its high watermark before any follower has fetched, so only an advance can be checked.
 	if l.high > oldHigh {
 		if flushed := p.log.FlushedOffset(); p.durable() && l.high > flushed {

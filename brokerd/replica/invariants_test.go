@@ -44,6 +44,7 @@ func TestAssertionsFire(t *testing.T) {
 			p.settings.Durable, p.leader.high, p.leader.followers[2].end = true, 11, 11
 		},
 		19: func(p *Partition) { p.partitionEpoch++ },
+		25: func(p *Partition) { p.leader.stable = 11 },
 	} {
 		p := leaderAtOffset10(t)
 		check := func() {

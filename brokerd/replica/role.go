@@ -96,6 +96,8 @@ type leader struct {
 	// high is the high watermark. Invariant (I12): it never decreases, and every member of the maximal ISR has reached
 	// it.
 	high int64
+	// stable is the last stable offset at the latest assertLeader. Only builds with invariant checks set it.
+	stable int64
 }
 
 // newLeader starts a leader epoch at the log end offset end. The followers' offsets are unknown until they fetch. ISR
