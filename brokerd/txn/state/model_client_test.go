@@ -158,6 +158,9 @@ func (c *modelClient) end(commit bool) {
 				return
 			}
 			c.txn, txn.confirmed = nil, true
+			if slices.ContainsFunc(txn.writes, func(w *modelWrite) bool { return w.marker == nil }) && !c.m.stored().phase.prepared() {
+				c.m.failf("I26: EndTxn of %s succeeds, but the log has no decision", txn.producer)
+			}
 			if c.tv2 {
 				c.adopt(producer{resp.ProducerID, resp.ProducerEpoch})
 			}

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-var modelSeeds = flag.Int("txn-seeds", 200, "number of random runs of the transaction model")
+var modelSeeds = flag.Int("txn-seeds", 500, "number of random runs of the transaction model")
 
 // TestModel checks I26 to I28 for one transactional id. Producers of both protocol versions replace each other and
 // retry. Requests and markers are delayed, writes fail, and the coordinator moves between two brokers, of which the old
