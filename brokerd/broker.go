@@ -63,6 +63,8 @@ type Broker struct {
 	witness    witness
 	// exitError is the error that stops the process, or nil.
 	exitError atomic.Pointer[error]
+	// openTransactions is the last sample of watchTransactions, or nil.
+	openTransactions atomic.Pointer[[]replica.OpenTransactions]
 
 	// outOfSync says why this process has not been in sync yet. It is nil from the first time that it was.
 	outOfSync atomic.Pointer[string]

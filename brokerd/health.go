@@ -64,6 +64,7 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 		MetadataError:  healthText(cmp.Or(b.metadata.Frozen(), b.metadata.Alarm())),
 	}
 	addGivenUp(h, b.replicas.GivenUp())
+	b.addTransactions(h)
 	if cause := b.exitError.Load(); cause != nil {
 		h.ExitError = healthText(*cause)
 	}
@@ -130,6 +131,7 @@ func shorten(h *quorumv1.BrokerHealth) *quorumv1.BrokerHealth {
 	for n := healthItemsMax; ; n /= 2 {
 		h.FetchFailures, h.GivenUp, h.FailedReplicas = atMost(h.FetchFailures, n), atMost(h.GivenUp, n), atMost(h.FailedReplicas, n)
 		h.Directories, h.Certificates = atMost(h.Directories, 4*n), atMost(h.Certificates, n)
+		h.OldTransactions, h.BlockedTransactionalIds = atMost(h.OldTransactions, n), atMost(h.BlockedTransactionalIds, n)
 		if n == 0 || proto.Size(h) <= client.HealthBytesMax {
 			return h
 		}

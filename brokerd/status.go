@@ -7,6 +7,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/txn"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -33,6 +34,8 @@ type Status struct {
 	Kafka kafka.Stats
 	// Groups holds the statistics of the group coordinator.
 	Groups group.Stats
+	// Transactions holds the statistics of the transaction coordinator.
+	Transactions txn.Stats
 	// Ready reports whether the broker is serving normally. If not, NotReady gives the reason.
 	Ready    bool
 	NotReady string
@@ -51,7 +54,8 @@ func (b *Broker) Status() Status {
 	life := b.session.state()
 	s := Status{
 		NodeID: b.cfg.NodeID, ClusterID: b.client.ClusterID(), BrokerEpoch: life.Epoch, State: life.State, Fenced: true,
-		Image: b.metadata.AppliedImage(), Applied: b.metadata.Applied(), Replicas: b.replicas.Stats(), Kafka: b.server.Stats(), Groups: b.groups.Stats(), Address: b.bound[0].Addr().String(),
+		Image: b.metadata.AppliedImage(), Applied: b.metadata.Applied(), Replicas: b.replicas.Stats(), Kafka: b.server.Stats(), Groups: b.groups.Stats(),
+		Transactions: b.transactions.Stats(), Address: b.bound[0].Addr().String(),
 	}
 	if s.Image != nil {
 		s.ClusterID = s.Image.ClusterID()

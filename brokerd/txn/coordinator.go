@@ -20,9 +20,6 @@ import (
 	"github.com/skiffmq/skiff/internal/loglimit"
 )
 
-// StateTopic is the internal topic that stores the transactional ids. [group.PartitionOf] returns the partition of one.
-const StateTopic = "__transaction_state"
-
 const (
 	// callTimeout bounds a call, including its write. The client then retries.
 	callTimeout = 5 * time.Second
@@ -67,7 +64,7 @@ func New(cfg Config) *Coordinator {
 	c := &Coordinator{cfg: cfg, log: loglimit.New(cfg.Logger, loglimit.DefaultInterval)}
 	c.budget = newBudget(cmp.Or(cfg.BytesMax, defaultBytes), c.log)
 	c.shards = shard.NewSet(shard.Config{
-		Topic: StateTopic, PartitionOf: group.PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
+		Topic: fsm.TransactionsTopic, PartitionOf: group.PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
 		NewMachine: c.newMachine, RunJob: c.runJob, Refuse: state.Refuse,
 		WhileLoading: func(req kmsg.Request) kmsg.Response { return state.Refuse(req, kerr.CoordinatorLoadInProgress) },
 	})

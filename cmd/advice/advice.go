@@ -40,6 +40,8 @@ func ForError(err error) string {
 		return "check sasl.mechanism and sasl.jaas.config in the file of --command-config"
 	case refused.Code == kerr.GroupIDNotFound.Code:
 		return "`skiff group list` shows the existing groups"
+	case refused.Code == kerr.TransactionalIDNotFound.Code:
+		return "`skiff txn list` shows the existing transactional ids"
 	}
 	return ForCode(controllerv1.ErrorCode(refused.Code))
 }
@@ -73,7 +75,7 @@ func ForCode(code controllerv1.ErrorCode) string {
 	case controllerv1.ErrorCode_ERROR_CODE_RESOURCE_NOT_FOUND:
 		return "`skiff user list` shows the existing credentials"
 	case controllerv1.ErrorCode(kerr.TopicAuthorizationFailed.Code), controllerv1.ErrorCode(kerr.GroupAuthorizationFailed.Code),
-		controllerv1.ErrorCode(kerr.ClusterAuthorizationFailed.Code):
+		controllerv1.ErrorCode(kerr.ClusterAuthorizationFailed.Code), controllerv1.ErrorCode(kerr.TransactionalIDAuthorizationFailed.Code):
 		return "the node's audit log names the missing right; a super user can grant it with `skiff acl add`"
 	case controllerv1.ErrorCode(kerr.SecurityDisabled.Code):
 		return "set authorizer.class.name on the brokers; to prepare ACLs before that, pass --controllers"

@@ -87,7 +87,7 @@ func (a *Admin) ReadCurrent(ctx context.Context, read func() error) error {
 // exist, it skips the request, because FindCoordinator would create that topic.
 func (a *Admin) DescribeGroups(ctx context.Context, names ...string) (kadm.DescribedGroups, error) {
 	described := kadm.DescribedGroups{}
-	there, err := a.hasOffsetsTopic(ctx)
+	there, err := a.hasTopic(ctx, groups.OffsetsTopic)
 	if errors.Is(err, kerr.TopicAuthorizationFailed) { // the rights on the group are enough, as for Kafka's tool
 		there, err = true, nil
 	}
@@ -108,17 +108,17 @@ func (a *Admin) DescribeGroups(ctx context.Context, names ...string) (kadm.Descr
 	return described, nil
 }
 
-// hasOffsetsTopic reports whether __consumer_offsets exists. Before it returns false, it lets lagging brokers catch up.
-func (a *Admin) hasOffsetsTopic(ctx context.Context) (bool, error) {
-	topics, err := a.ListTopicsWithInternal(ctx, groups.OffsetsTopic)
-	if err != nil || topics.Has(groups.OffsetsTopic) {
+// hasTopic reports whether a topic exists. Before it returns false, it lets lagging brokers catch up.
+func (a *Admin) hasTopic(ctx context.Context, name string) (bool, error) {
+	topics, err := a.ListTopicsWithInternal(ctx, name)
+	if err != nil || topics.Has(name) {
 		return err == nil, err
 	}
 	err = a.ReadCurrent(ctx, func() error {
-		topics, err = a.ListTopicsWithInternal(ctx, groups.OffsetsTopic)
+		topics, err = a.ListTopicsWithInternal(ctx, name)
 		return err
 	})
-	return topics.Has(groups.OffsetsTopic), err
+	return topics.Has(name), err
 }
 
 // RetryDial retries a request while it fails to connect. Each retry uses a new client, because franz-go queries only

@@ -30,6 +30,7 @@ const (
 	ProblemLink         ProblemKind = "link"
 	ProblemReplication  ProblemKind = "replication"
 	ProblemReassignment ProblemKind = "reassignment"
+	ProblemTransaction  ProblemKind = "transaction"
 	ProblemGivenUp      ProblemKind = "given_up"
 	ProblemClock        ProblemKind = "clock"
 )
@@ -40,7 +41,7 @@ const (
 var causesFirst = []ProblemKind{
 	ProblemTwoQuorums, ProblemRolledBack, ProblemCertificate, ProblemRefused, ProblemWrongCluster, ProblemNoMajority,
 	ProblemVersion, ProblemDisk, ProblemLostDisk, ProblemAddress, ProblemNodeDown, ProblemNotReady, ProblemLink,
-	ProblemReplication, ProblemReassignment, ProblemGivenUp, ProblemClock,
+	ProblemReplication, ProblemReassignment, ProblemTransaction, ProblemGivenUp, ProblemClock,
 }
 
 func (k ProblemKind) rank() int { return slices.Index(causesFirst, k) }
@@ -122,6 +123,7 @@ func (c *Cluster) Doctor(ctx context.Context) (*Report, error) {
 	} else if err != nil {
 		r.Problems = append(r.Problems, newProblem(ProblemNotReady, "repeat the command with a longer --timeout", "cannot check the brokers: %v", err))
 	} else {
+		brokers.hanging, brokers.hangingError = c.findHanging(ctx, brokers)
 		brokers.addTo(r)
 	}
 	r.Healthy = len(r.Problems) == 0

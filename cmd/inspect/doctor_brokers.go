@@ -31,6 +31,8 @@ func (s *brokerSurvey) addTo(r *Report) {
 		}
 	}
 	effects, notes := s.replication(partitions, causes)
+	ofTransactions, transactionNotes := s.transactions()
+	effects, notes = append(effects, ofTransactions...), append(notes, transactionNotes...)
 	// An empty result of Concat is nil, which would be null in JSON.
 	r.Problems = append(r.Problems, slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
 	r.Notes = append(r.Notes, slices.Concat(notes, s.uncleanNotes(), s.durabilityNotes(), s.cappedMinISRNotes())...)

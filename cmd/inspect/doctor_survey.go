@@ -32,6 +32,9 @@ type brokerSurvey struct {
 	brokers []*probedBroker
 	// waiting is the result of waitingPartition.
 	waiting *Problem
+	// hanging and hangingError are the results of findHanging.
+	hanging      []OpenTransaction
+	hangingError error
 	// now is the time of the survey.
 	now time.Time
 	// clientAddresses are the brokers' addresses from the command line or a local cluster. If there are any, this

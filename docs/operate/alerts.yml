@@ -104,6 +104,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot compact {{ $value }} damaged partitions, so they keep growing. Read its log."
+      - alert: SkiffTransactionOpenTooLong
+        expr: skiff_broker_oldest_transaction_age_seconds > 900 # transaction.max.timeout.ms
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "An open transaction on {{ $labels.instance }} blocks read_committed consumers and compaction. Run skiff doctor."
+      - alert: SkiffTransactionalIDsNearlyFull
+        expr: skiff_broker_transactional_id_bytes / skiff_broker_transactional_id_limit_bytes > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse new transactional ids. Lower transactional.id.expiration.ms."
       - alert: SkiffHandlerPanicked
         expr: increase(skiff_handler_panics_total[1h]) > 0 or increase(skiff_broker_handler_panics_total[1h]) > 0
         for: 0m

@@ -45,7 +45,7 @@ func Command() *cobra.Command {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
 	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand())...)
-	addHelpGroup(root, "Use a cluster:", topicCommand(), groupCommand(), configCommand(), quotaCommand())
+	addHelpGroup(root, "Use a cluster:", topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
 	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
 	addHelpGroup(root, diagnoseGroup, doctorCommand(), explainCommand(), historyCommand(), healthCommand(), logCommand(), versionCommand())
 	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), reassignCommand(), electCommand(), featureCommand())

@@ -409,8 +409,16 @@ type BrokerHealth struct {
 	ExitError string `protobuf:"bytes,11,opt,name=exit_error,json=exitError,proto3" json:"exit_error,omitempty"`
 	// has_authorizer is true if the broker sets authorizer.class.name.
 	HasAuthorizer bool `protobuf:"varint,20,opt,name=has_authorizer,json=hasAuthorizer,proto3" json:"has_authorizer,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// old_transactions has the first open transaction of each led partition, if it is 10 s old. The oldest comes first.
+	OldTransactions []*OldTransaction `protobuf:"bytes,21,rep,name=old_transactions,json=oldTransactions,proto3" json:"old_transactions,omitempty"`
+	// transactional_id_bytes is the memory of the transactional ids that this broker coordinates.
+	TransactionalIdBytes int64 `protobuf:"varint,22,opt,name=transactional_id_bytes,json=transactionalIdBytes,proto3" json:"transactional_id_bytes,omitempty"`
+	// transactional_id_bytes_max is the memory from which the broker refuses new transactional ids.
+	TransactionalIdBytesMax int64 `protobuf:"varint,23,opt,name=transactional_id_bytes_max,json=transactionalIdBytesMax,proto3" json:"transactional_id_bytes_max,omitempty"`
+	// blocked_transactional_ids lists the ids whose last record is malformed.
+	BlockedTransactionalIds []string `protobuf:"bytes,24,rep,name=blocked_transactional_ids,json=blockedTransactionalIds,proto3" json:"blocked_transactional_ids,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *BrokerHealth) Reset() {
@@ -527,6 +535,125 @@ func (x *BrokerHealth) GetHasAuthorizer() bool {
 	return false
 }
 
+func (x *BrokerHealth) GetOldTransactions() []*OldTransaction {
+	if x != nil {
+		return x.OldTransactions
+	}
+	return nil
+}
+
+func (x *BrokerHealth) GetTransactionalIdBytes() int64 {
+	if x != nil {
+		return x.TransactionalIdBytes
+	}
+	return 0
+}
+
+func (x *BrokerHealth) GetTransactionalIdBytesMax() int64 {
+	if x != nil {
+		return x.TransactionalIdBytesMax
+	}
+	return 0
+}
+
+func (x *BrokerHealth) GetBlockedTransactionalIds() []string {
+	if x != nil {
+		return x.BlockedTransactionalIds
+	}
+	return nil
+}
+
+// OldTransaction is a transaction that is open in a partition.
+type OldTransaction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// topic is the topic's name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// partition_id is the index of the partition.
+	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// producer_id of the transaction.
+	ProducerId int64 `protobuf:"varint,3,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	// first_offset is the offset of its first record.
+	FirstOffset int64 `protobuf:"varint,4,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// age_ms is the time since that record.
+	AgeMs int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// overdue is true if transaction.max.timeout.ms should have ended the transaction.
+	Overdue       bool `protobuf:"varint,6,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OldTransaction) Reset() {
+	*x = OldTransaction{}
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OldTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OldTransaction) ProtoMessage() {}
+
+func (x *OldTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OldTransaction.ProtoReflect.Descriptor instead.
+func (*OldTransaction) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *OldTransaction) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *OldTransaction) GetPartitionId() int32 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *OldTransaction) GetProducerId() int64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *OldTransaction) GetFirstOffset() int64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *OldTransaction) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *OldTransaction) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
 // DirectoryHealth describes one log directory.
 type DirectoryHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -552,7 +679,7 @@ type DirectoryHealth struct {
 
 func (x *DirectoryHealth) Reset() {
 	*x = DirectoryHealth{}
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +691,7 @@ func (x *DirectoryHealth) String() string {
 func (*DirectoryHealth) ProtoMessage() {}
 
 func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +704,7 @@ func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectoryHealth.ProtoReflect.Descriptor instead.
 func (*DirectoryHealth) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DirectoryHealth) GetPath() string {
@@ -649,7 +776,7 @@ type TopicSize struct {
 
 func (x *TopicSize) Reset() {
 	*x = TopicSize{}
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -661,7 +788,7 @@ func (x *TopicSize) String() string {
 func (*TopicSize) ProtoMessage() {}
 
 func (x *TopicSize) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -674,7 +801,7 @@ func (x *TopicSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSize.ProtoReflect.Descriptor instead.
 func (*TopicSize) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TopicSize) GetTopic() string {
@@ -718,7 +845,7 @@ type FetchFailure struct {
 
 func (x *FetchFailure) Reset() {
 	*x = FetchFailure{}
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +857,7 @@ func (x *FetchFailure) String() string {
 func (*FetchFailure) ProtoMessage() {}
 
 func (x *FetchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +870,7 @@ func (x *FetchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchFailure.ProtoReflect.Descriptor instead.
 func (*FetchFailure) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FetchFailure) GetLeaderId() int32 {
@@ -824,7 +951,7 @@ type ListenerCertificate struct {
 
 func (x *ListenerCertificate) Reset() {
 	*x = ListenerCertificate{}
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +963,7 @@ func (x *ListenerCertificate) String() string {
 func (*ListenerCertificate) ProtoMessage() {}
 
 func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +976,7 @@ func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListenerCertificate.ProtoReflect.Descriptor instead.
 func (*ListenerCertificate) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListenerCertificate) GetListener() string {
@@ -898,7 +1025,7 @@ type GivenUpRecords struct {
 
 func (x *GivenUpRecords) Reset() {
 	*x = GivenUpRecords{}
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +1037,7 @@ func (x *GivenUpRecords) String() string {
 func (*GivenUpRecords) ProtoMessage() {}
 
 func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +1050,7 @@ func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GivenUpRecords.ProtoReflect.Descriptor instead.
 func (*GivenUpRecords) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GivenUpRecords) GetTopic() string {
@@ -997,7 +1124,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1136,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1149,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FailedReplica) GetTopic() string {
@@ -1057,7 +1184,7 @@ type ReadMetadataRequest struct {
 
 func (x *ReadMetadataRequest) Reset() {
 	*x = ReadMetadataRequest{}
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1196,7 @@ func (x *ReadMetadataRequest) String() string {
 func (*ReadMetadataRequest) ProtoMessage() {}
 
 func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1209,7 @@ func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataRequest.ProtoReflect.Descriptor instead.
 func (*ReadMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReadMetadataRequest) GetAsOf() *AsOf {
@@ -1103,7 +1230,7 @@ type ReadMetadataResponse struct {
 
 func (x *ReadMetadataResponse) Reset() {
 	*x = ReadMetadataResponse{}
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1242,7 @@ func (x *ReadMetadataResponse) String() string {
 func (*ReadMetadataResponse) ProtoMessage() {}
 
 func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1255,7 @@ func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataResponse.ProtoReflect.Descriptor instead.
 func (*ReadMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadMetadataResponse) GetData() []byte {
@@ -1153,7 +1280,7 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\fHealthReport\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12/\n" +
-	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xcc\x04\n" +
+	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xc1\x06\n" +
 	"\fBrokerHealth\x12!\n" +
 	"\fbroker_epoch\x18\x01 \x01(\x03R\vbrokerEpoch\x12<\n" +
 	"\vdirectories\x18\x02 \x03(\v2\x1a.quorum.v1.DirectoryHealthR\vdirectories\x12>\n" +
@@ -1168,7 +1295,19 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	" \x01(\tR\rmetadataError\x12\x1d\n" +
 	"\n" +
 	"exit_error\x18\v \x01(\tR\texitError\x12%\n" +
-	"\x0ehas_authorizer\x18\x14 \x01(\bR\rhasAuthorizer\"\xb1\x02\n" +
+	"\x0ehas_authorizer\x18\x14 \x01(\bR\rhasAuthorizer\x12D\n" +
+	"\x10old_transactions\x18\x15 \x03(\v2\x19.quorum.v1.OldTransactionR\x0foldTransactions\x124\n" +
+	"\x16transactional_id_bytes\x18\x16 \x01(\x03R\x14transactionalIdBytes\x12;\n" +
+	"\x1atransactional_id_bytes_max\x18\x17 \x01(\x03R\x17transactionalIdBytesMax\x12:\n" +
+	"\x19blocked_transactional_ids\x18\x18 \x03(\tR\x17blockedTransactionalIds\"\xbe\x01\n" +
+	"\x0eOldTransaction\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12\x1f\n" +
+	"\vproducer_id\x18\x03 \x01(\x03R\n" +
+	"producerId\x12!\n" +
+	"\ffirst_offset\x18\x04 \x01(\x03R\vfirstOffset\x12\x15\n" +
+	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x18\n" +
+	"\aoverdue\x18\x06 \x01(\bR\aoverdue\"\xb1\x02\n" +
 	"\x0fDirectoryHealth\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12/\n" +
@@ -1251,7 +1390,7 @@ func file_quorum_v1_health_proto_rawDescGZIP() []byte {
 }
 
 var file_quorum_v1_health_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_quorum_v1_health_proto_goTypes = []any{
 	(DirectoryState)(0),          // 0: quorum.v1.DirectoryState
 	(FetchStep)(0),               // 1: quorum.v1.FetchStep
@@ -1261,42 +1400,44 @@ var file_quorum_v1_health_proto_goTypes = []any{
 	(*ListHealthResponse)(nil),   // 5: quorum.v1.ListHealthResponse
 	(*HealthReport)(nil),         // 6: quorum.v1.HealthReport
 	(*BrokerHealth)(nil),         // 7: quorum.v1.BrokerHealth
-	(*DirectoryHealth)(nil),      // 8: quorum.v1.DirectoryHealth
-	(*TopicSize)(nil),            // 9: quorum.v1.TopicSize
-	(*FetchFailure)(nil),         // 10: quorum.v1.FetchFailure
-	(*ListenerCertificate)(nil),  // 11: quorum.v1.ListenerCertificate
-	(*GivenUpRecords)(nil),       // 12: quorum.v1.GivenUpRecords
-	(*FailedReplica)(nil),        // 13: quorum.v1.FailedReplica
-	(*ReadMetadataRequest)(nil),  // 14: quorum.v1.ReadMetadataRequest
-	(*ReadMetadataResponse)(nil), // 15: quorum.v1.ReadMetadataResponse
-	(DialFailure)(0),             // 16: quorum.v1.DialFailure
-	(*AsOf)(nil),                 // 17: quorum.v1.AsOf
+	(*OldTransaction)(nil),       // 8: quorum.v1.OldTransaction
+	(*DirectoryHealth)(nil),      // 9: quorum.v1.DirectoryHealth
+	(*TopicSize)(nil),            // 10: quorum.v1.TopicSize
+	(*FetchFailure)(nil),         // 11: quorum.v1.FetchFailure
+	(*ListenerCertificate)(nil),  // 12: quorum.v1.ListenerCertificate
+	(*GivenUpRecords)(nil),       // 13: quorum.v1.GivenUpRecords
+	(*FailedReplica)(nil),        // 14: quorum.v1.FailedReplica
+	(*ReadMetadataRequest)(nil),  // 15: quorum.v1.ReadMetadataRequest
+	(*ReadMetadataResponse)(nil), // 16: quorum.v1.ReadMetadataResponse
+	(DialFailure)(0),             // 17: quorum.v1.DialFailure
+	(*AsOf)(nil),                 // 18: quorum.v1.AsOf
 }
 var file_quorum_v1_health_proto_depIdxs = []int32{
 	7,  // 0: quorum.v1.ReportHealthRequest.health:type_name -> quorum.v1.BrokerHealth
 	6,  // 1: quorum.v1.ListHealthResponse.reports:type_name -> quorum.v1.HealthReport
 	7,  // 2: quorum.v1.HealthReport.health:type_name -> quorum.v1.BrokerHealth
-	8,  // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
-	10, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
-	11, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
-	12, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
-	13, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
-	0,  // 8: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
-	9,  // 9: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
-	1,  // 10: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
-	16, // 11: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
-	17, // 12: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
-	2,  // 13: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
-	4,  // 14: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
-	14, // 15: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
-	3,  // 16: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
-	5,  // 17: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
-	15, // 18: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
-	16, // [16:19] is the sub-list for method output_type
-	13, // [13:16] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	9,  // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
+	11, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
+	12, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
+	13, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
+	14, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
+	8,  // 8: quorum.v1.BrokerHealth.old_transactions:type_name -> quorum.v1.OldTransaction
+	0,  // 9: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
+	10, // 10: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
+	1,  // 11: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
+	17, // 12: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
+	18, // 13: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
+	2,  // 14: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
+	4,  // 15: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
+	15, // 16: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
+	3,  // 17: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
+	5,  // 18: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
+	16, // 19: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
+	17, // [17:20] is the sub-list for method output_type
+	14, // [14:17] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_health_proto_init() }
@@ -1312,7 +1453,7 @@ func file_quorum_v1_health_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_health_proto_rawDesc), len(file_quorum_v1_health_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

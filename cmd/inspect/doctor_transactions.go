@@ -1,0 +1,109 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// findHanging checks the partitions for which brokers report old transactions. Only the coordinators have the facts
+// for that, so it needs a connection to the brokers, and the rights of `skiff txn hanging`.
+func (c *Cluster) findHanging(ctx context.Context, s *brokerSurvey) ([]OpenTransaction, error) {
+	var partitions kadm.TopicsSet
+	var servers []string
+	for _, b := range s.brokers {
+		for _, t := range b.current().GetOldTransactions() {
+			partitions.Add(t.GetTopic(), t.GetPartitionId())
+		}
+		for _, p := range b.probes {
+			if p.own && p.err == nil && !b.Fenced {
+				servers = append(servers, p.Address())
+			}
+		}
+	}
+	if len(partitions) == 0 {
+		return nil, nil
+	}
+	if len(servers) == 0 {
+		return nil, errors.New("this machine cannot use the listener of any broker")
+	}
+	cl, err := c.cfg.DialBrokers(servers)
+	if err != nil {
+		return nil, err
+	}
+	admin := &Admin{timeout: c.cfg.Timeout}
+	admin.use(cl, true)
+	defer admin.closePrivate()
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout/3)
+	defer cancel()
+	open, unread := admin.openTransactions(ctx, partitions)
+	hanging, err := admin.hanging(ctx, open)
+	if err == nil {
+		err = unread
+	}
+	return hanging, err
+}
+
+// transactions returns the problems of transactions and their coordinators. Some may be nil. A blocked id stays for
+// days, so it must not hide the advice for its own hanging transaction.
+func (s *brokerSurvey) transactions() (list []*Problem, notes []string) {
+	stuck := hangingProblem(s.hanging)
+	for _, b := range s.brokers {
+		h := b.current()
+		list = append(list, blockedIDProblem(b.name(), h).of(b.ID), idMemoryProblem(b.name(), h).of(b.ID))
+		if old := h.GetOldTransactions(); stuck == nil && len(old) > 0 && old[0].GetOverdue() {
+			stuck = overdueProblem(old[0]).of(b.ID)
+		}
+	}
+	if s.hangingError != nil {
+		notes = append(notes, fmt.Sprintf("cannot check whether old transactions hang: %v; `skiff txn hanging` checks that", s.hangingError))
+	}
+	return append([]*Problem{stuck}, list...), notes
+}
+
+func hangingProblem(hanging []OpenTransaction) *Problem {
+	if len(hanging) == 0 {
+		return nil
+	}
+	t := hanging[0]
+	more := ""
+	if len(hanging) > 1 {
+		more = fmt.Sprintf(" (and %d more)", len(hanging)-1)
+	}
+	args := fmt.Sprintf("%s --start-offset %d", t.PartitionName(), t.StartOffset)
+	return newProblem(ProblemTransaction,
+		fmt.Sprintf("stop the producer and run `skiff txn abort %s`; if the transaction was committed in other partitions, run `skiff txn commit %s` instead", args, args),
+		"a transaction of producer %d hangs in %s%s: no coordinator has it, so read_committed consumers and compaction stop at offset %d",
+		t.ProducerID, t.PartitionName(), more, t.StartOffset)
+}
+
+// overdueProblem describes a transaction that is not known to hang, but should have ended.
+func overdueProblem(t *quorumv1.OldTransaction) *Problem {
+	return newProblem(ProblemTransaction,
+		fmt.Sprintf("run `skiff txn hanging %s`; if it finds nothing, the coordinator cannot write the marker, and its log has the reason", t.GetTopic()),
+		"a transaction of producer %d has been open in %s-%d for %s, longer than transaction.max.timeout.ms; read_committed consumers stop at offset %d",
+		t.GetProducerId(), t.GetTopic(), t.GetPartitionId(), seconds(milliseconds(t.GetAgeMs())), t.GetFirstOffset())
+}
+
+func blockedIDProblem(broker string, h *quorumv1.BrokerHealth) *Problem {
+	if len(h.GetBlockedTransactionalIds()) == 0 {
+		return nil
+	}
+	return newProblem(ProblemTransaction,
+		"if a newer build wrote the record, upgrade the broker; otherwise give the producer another id, and run `skiff txn hanging`. `skiff txn list --state Blocked` lists all such ids",
+		"%s blocks the transactional id %q, because its last record is malformed", broker, h.GetBlockedTransactionalIds()[0])
+}
+
+// idMemoryProblem reports a budget with less than a sixteenth free.
+func idMemoryProblem(broker string, h *quorumv1.BrokerHealth) *Problem {
+	used, most := h.GetTransactionalIdBytes(), h.GetTransactionalIdBytesMax()
+	if used <= most-most/16 {
+		return nil
+	}
+	return newProblem(ProblemTransaction, "lower transactional.id.expiration.ms and restart the brokers, or give them more memory",
+		"the transactional ids of %s use %d%% of their memory; when it is full, producers with a new id cannot start", broker, 100*used/max(most, 1))
+}
