@@ -19,9 +19,11 @@ type ActiveProducer struct {
 	TxnFirstOffset int64
 }
 
-// ActiveProducers returns the producers that have not expired, sorted by id.
+// ActiveProducers returns the producers that have not expired, sorted by id. It removes the expired ones, which would
+// otherwise stay until the next Retain.
 func (l *Log) ActiveProducers() []ActiveProducer {
 	l.writer.lock()
+	l.producers.expire(l.opts.Now(), l.opts.ProducerExpiration)
 	list := make([]ActiveProducer, 0, len(l.producers.byID))
 	for id, p := range l.producers.byID {
 		active := ActiveProducer{ID: id, Epoch: p.epoch, LastSequence: -1, LastTimestampMs: p.lastSeenMs, CoordinatorEpoch: NoEpoch, TxnFirstOffset: NoOffset}

@@ -266,7 +266,6 @@ func TestAnOpenTransactionKeepsItsProducer(t *testing.T) {
 			x.retain()
 			x.wantTrue(x.producer(1).ID == 1, "expired")
 			x.now = x.now.Add(48 * time.Hour)
-			x.retain()
 			x.wantTrue(x.producer(1).ID == -1, "not expired")
 		},
 	})
