@@ -12,7 +12,6 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
-	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
@@ -31,8 +30,7 @@ import (
 // By version:
 //
 //   - 6 adds KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER instead.
-//   - 10 allows zstd. Older clients get UNSUPPORTED_COMPRESSION_TYPE if the topic has compression.type=zstd.
-//     Otherwise they get whatever the producers sent, as in Kafka.
+//   - 10 announces support for zstd (KIP-110). As in Kafka 4, older versions get such batches too.
 //   - 13 identifies topics by id (KIP-516), so a consumer gets UNKNOWN_TOPIC_ID if its topic was re-created.
 //   - 15 adds the follower's broker epoch (KIP-903). Unlike Kafka, Skiff requires it, because a stale follower could
 //     otherwise raise the high watermark (I19).
@@ -57,8 +55,6 @@ const (
 	replicaStateVersion = 15
 	// fetchHintsVersion is the first version with leader hints (KIP-951).
 	fetchHintsVersion = 16
-	// zstdFetchVersion is the first version that allows zstd (KIP-110).
-	zstdFetchVersion = 10
 	// storageErrorVersion is the first version with KAFKA_STORAGE_ERROR.
 	storageErrorVersion = 6
 	// fetchWaitMax caps MaxWaitMillis. An early empty response is always valid, and the clients' default is only 500
@@ -197,9 +193,6 @@ func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetch
 	var asked []fetchSlot
 	for _, slot := range slots {
 		id, code := slot.find(find, req.Version)
-		if code == 0 && req.Version < zstdFetchVersion && s.asksForZstd(find.img, slot.topic.Topic) {
-			code = kerr.UnsupportedCompressionType.Code
-		}
 		if code != 0 {
 			slot.fail(code)
 			ask.MaxWait = 0 // report errors at once; the sender's metadata may be newer than ours
@@ -307,12 +300,6 @@ func fetchCode(code, version int16) int16 {
 		return kerr.NotLeaderForPartition.Code
 	}
 	return code
-}
-
-// asksForZstd reports whether a topic has compression.type=zstd.
-func (s *Server) asksForZstd(img *fsm.Image, topic string) bool {
-	v, _ := topicconfig.Effective(img, s.config.Static, topic, topicconfig.CompressionType)
-	return v.Value == "zstd"
 }
 
 // untilDraining returns a context that is also canceled when shutdown begins, so that long polls return early.
