@@ -37,7 +37,7 @@ func (c *configuring) admitGroup(was, now map[string]string) *controllerv1.Error
 	}
 	if c.groups >= configuredGroupsMax {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"%d groups have configs, which is the limit; remove those of unused groups with `skiff config unset group`", c.groups)
+			"%d groups have configs, which is the limit; remove those of unused groups with `skiff config unset group ID KEY...`", c.groups)
 	}
 	c.groups++
 	return nil

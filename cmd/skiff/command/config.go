@@ -87,12 +87,12 @@ func (t configTarget) unknownKey(key string) error {
 
 // keysFix suggests the command that lists the valid keys.
 func (t configTarget) keysFix() string {
-	resource := "broker ID"
+	get := "`skiff config get broker ID`"
 	switch t.resource() {
 	case fsm.TopicResource(t.name):
-		resource = "topic NAME"
+		get = "`skiff config get topic NAME`"
 	case fsm.GroupResource(t.name):
-		resource = "group ID"
+		get = "`skiff config get group ID`"
 	}
-	return "`skiff config get " + resource + "` shows the keys and their values"
+	return get + " shows the keys and their values"
 }
