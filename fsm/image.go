@@ -212,6 +212,10 @@ func (img *Image) Topics() iter.Seq[*Topic] {
 	}
 }
 
+// HasTopicsOf is a quick test that no topic was created or deleted since an earlier image. It can be false although
+// the topics are equal, for example after a snapshot.
+func (img *Image) HasTopicsOf(earlier *Image) bool { return img.names == earlier.names }
+
 // NumTopics returns the number of topics.
 func (img *Image) NumTopics() int { return img.topics.len() }
 

@@ -12,11 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/loglimit"
 )
 
@@ -30,6 +32,8 @@ type Config struct {
 	// Replicas are the partitions that this broker holds.
 	Replicas shard.Replicas
 	Limits   state.Limits
+	// Static holds the broker's defaults and bounds of the group configs.
+	Static topicconfig.Static
 	// MemberBytesMax bounds the memory of the members and pending offsets of all groups. Default 256 MiB.
 	MemberBytesMax int64
 	// CommitTimeout is how long a commit waits for the in-sync replicas (offsets.commit.timeout.ms). Default 5 s.
@@ -44,6 +48,11 @@ type Coordinator struct {
 	shards        *shard.Set
 	budget        *memberBudget
 	commitTimeout time.Duration
+	// consumersDisabled is consumer.Config.Disabled.
+	consumersDisabled bool
+	consumers         consumerCounts
+	// jobs holds a token for each running job.
+	jobs chan struct{}
 }
 
 // New returns a Coordinator. It serves no groups until Apply is called.
@@ -56,9 +65,17 @@ func New(cfg Config) *Coordinator {
 		limit: cmp.Or(cfg.MemberBytesMax, defaultMemberBytes), byHost: map[string]int64{},
 		log: loglimit.New(cfg.Logger, loglimit.DefaultInterval),
 	}
-	shards := shard.NewSet(shard.Config{
+	c := &Coordinator{
+		budget: budget, commitTimeout: cfg.CommitTimeout, consumersDisabled: cfg.Limits.Consumer.Disabled, jobs: make(chan struct{}, jobsMax),
+	}
+	cfg.Limits.Consumer.Count = c.consumers.add
+	cfg.Limits.Consumer.Timeouts = func(img *fsm.Image, group string) consumer.Timeouts {
+		s := topicconfig.OfGroup(img, cfg.Static, group)
+		return consumer.Timeouts{Session: s.SessionTimeout, Heartbeat: s.HeartbeatInterval, Assignment: s.AssignmentInterval}
+	}
+	c.shards = shard.NewSet(shard.Config{
 		Topic: OffsetsTopic, PartitionOf: PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
-		Refuse: state.Refuse, WhileLoading: whileLoading,
+		Refuse: state.Refuse, WhileLoading: whileLoading, RunJob: c.runJob,
 		NewMachine: func(fsm.PartitionID, int32) machine.Machine {
 			groups := state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
 			if cfg.NextConnection != nil {
@@ -67,7 +84,7 @@ func New(cfg Config) *Coordinator {
 			return groups
 		},
 	})
-	return &Coordinator{shards: shards, budget: budget, commitTimeout: cfg.CommitTimeout}
+	return c
 }
 
 // PartitionOf returns the partition of the offsets topic that stores a group.
@@ -159,11 +176,13 @@ type Stats struct {
 	Loading int
 	// MemberBytes is the memory that group members and pending offsets use.
 	MemberBytes int64
+	// Consumers describes the KIP-848 groups among them.
+	Consumers consumer.Counts
 }
 
 // Stats returns the current counts. It is safe for concurrent use.
 func (c *Coordinator) Stats() Stats {
-	all := Stats{MemberBytes: c.budget.inUse()}
+	all := Stats{MemberBytes: c.budget.inUse(), Consumers: c.consumers.load()}
 	for _, s := range c.shards.All() {
 		groups, offsets := s.Size()
 		all.Groups += groups

@@ -72,6 +72,8 @@ var layers = []string{
 	"brokerd/replica",
 	"brokerd/shard/machine",
 	"brokerd/shard",
+	"brokerd/group/state/assignor",
+	"brokerd/group/state/consumer",
 	"brokerd/group/state",
 	"brokerd/group",
 	"brokerd/txn/state",

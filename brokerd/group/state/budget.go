@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
@@ -21,12 +22,7 @@ const (
 )
 
 // Budget accounts for the memory of group members, by client host. All partitions of a broker share one (ADR 0051).
-type Budget interface {
-	// Allows reports whether the members of host may use this many more bytes.
-	Allows(host string, bytes int) bool
-	// Add records a change in the usage of host. bytes is negative for a release.
-	Add(host string, bytes int)
-}
+type Budget = consumer.Budget
 
 // pendingMember is a client that has received a member id and has not joined with it yet (KIP-394).
 type pendingMember struct {
@@ -45,11 +41,7 @@ func protocolBytes(protocols []kmsg.JoinGroupRequestProtocol) int {
 // checkJoinBudget rejects a JoinGroup that needs too much memory. g is nil if the group does not exist. A member that
 // does not grow always passes, so existing groups can rebalance while the budget is exhausted.
 func (s *Groups) checkJoinBudget(g *group, c *machine.Call, req *kmsg.JoinGroupRequest) *kerr.Error {
-	growth := protocolBytes(req.Protocols)
-	if growth > protocolBytesMax {
-		return kerr.MessageTooLarge
-	}
-	growth += len(c.ClientID)
+	growth := protocolBytes(req.Protocols) + len(c.ClientID)
 	id := req.MemberID
 	if g != nil && id == "" && req.InstanceID != nil {
 		id = g.static[*req.InstanceID] // a restarted static member replaces its old entry
@@ -115,6 +107,11 @@ func (s *Groups) charge(g *group, usage map[string]int) {
 func (s *Groups) Release() {
 	for _, g := range s.groups {
 		s.charge(g, nil)
+		s.release(g.decided...)
+		s.release(g.waiting...)
+		if g.consumer != nil {
+			g.consumer.Release(s.env())
+		}
 	}
 	s.chargeTransactions(-s.transactions.bytes)
 }

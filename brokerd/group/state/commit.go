@@ -140,8 +140,7 @@ type committer struct {
 	partitions iter.Seq2[[16]byte, int32]
 }
 
-// checkCommitter checks that the client may commit (Kafka's ClassicGroup.validateOffsetCommit). g is nil if the group
-// does not exist.
+// checkCommitter checks that the client may commit (Kafka's validateOffsetCommit). g is nil if the group does not exist.
 func (s *Groups) checkCommitter(g *group, who committer) *kerr.Error {
 	anonymous := who.generation < 0 && who.memberID == "" && who.instanceID == nil
 	switch {
@@ -149,10 +148,12 @@ func (s *Groups) checkCommitter(g *group, who committer) *kerr.Error {
 		return kerr.GroupIDNotFound
 	case g == nil && who.generation >= 0:
 		return kerr.IllegalGeneration
-	case g == nil, g.phase == empty && who.generation < 0:
+	case g == nil, g.isEmpty() && who.generation < 0:
 		return nil // a consumer with manual assignment, or an admin tool
 	case anonymous && who.transactional:
 		return nil // before KIP-447, only the transactional id fenced a producer
+	case g.consumer != nil:
+		return g.consumer.CheckCommit(who.memberID, who.generation, who.version >= memberEpochVersion, who.partitions)
 	case anonymous:
 		return kerr.UnknownMemberID
 	}

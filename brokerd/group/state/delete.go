@@ -26,7 +26,7 @@ func (s *Groups) deleteOffsets(c *machine.Call, req *kmsg.OffsetDeleteRequest) {
 		out := kmsg.NewOffsetDeleteResponseTopic()
 		out.Topic = t.Topic
 		read := false
-		if g.phase != empty {
+		if !g.isEmpty() {
 			read, _ = g.subscribes(t.Topic)
 		}
 		for _, p := range t.Partitions {
@@ -59,7 +59,7 @@ func (g *group) has(p Partition) bool {
 // changing reports whether the partition has a pending offset or a write in flight.
 func (g *group) changing(p Partition) bool { return g.committing[p].all > 0 || len(g.undecided[p]) > 0 }
 
-// writeTombstones deletes the offsets of partitions, and also the group record if whole is set. done runs immediately
+// writeTombstones deletes the offsets of partitions, and also the group's records if whole is set. done runs immediately
 // if there is nothing to delete.
 func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, done func(*kerr.Error)) {
 	var records []machine.Record
@@ -68,6 +68,15 @@ func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, d
 	}
 	if whole && g.recorded {
 		records = append(records, groupTombstone(g.id))
+	}
+	if whole && g.consumer != nil {
+		records = append(records, g.consumer.Tombstones()...)
+		g.deciding = true
+		answer := done
+		done = func(refusal *kerr.Error) {
+			answer(refusal)
+			s.endDecision(g)
+		}
 	}
 	if len(records) == 0 {
 		done(nil)
@@ -83,7 +92,7 @@ func (s *Groups) delete(c *machine.Call, req *kmsg.DeleteGroupsRequest) {
 	case g == nil:
 		s.refuse(c, kerr.GroupIDNotFound)
 		return
-	case g.phase != empty || len(g.members) > 0:
+	case !g.isEmpty():
 		s.refuse(c, kerr.NonEmptyGroup)
 		return
 	}

@@ -15,7 +15,7 @@ import (
 const classicType = "classic"
 
 // noGroupVersion is the first DescribeGroups version that returns GROUP_ID_NOT_FOUND (KIP-1043). Earlier versions
-// report an unknown group as Dead.
+// report an unknown group, or a KIP-848 group, as Dead.
 const noGroupVersion = 6
 
 // describe handles DescribeGroups for one group.
@@ -23,10 +23,10 @@ func (s *Groups) describe(c *machine.Call, req *kmsg.DescribeGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	out := kmsg.NewDescribeGroupsResponseGroup()
 	out.Group, out.State, out.Members = req.Groups[0], string(dead), []kmsg.DescribeGroupsResponseGroupMember{}
-	if g := s.groups[out.Group]; g != nil {
+	if g := s.groups[out.Group]; g != nil && g.consumer == nil {
 		g.describe(&out)
 	} else if req.Version >= noGroupVersion {
-		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, kmsg.StringPtr("the group does not exist")
+		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, kmsg.StringPtr(g.notOfType(out.Group, classicType))
 	}
 	resp.Groups = []kmsg.DescribeGroupsResponseGroup{out}
 	s.reply(c, resp)
@@ -58,12 +58,14 @@ func (s *Groups) list(c *machine.Call, req *kmsg.ListGroupsRequest) {
 	resp.Groups = []kmsg.ListGroupsResponseGroup{}
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
-		if !wanted(req.StatesFilter, string(g.phase)) || !wanted(req.TypesFilter, classicType) {
-			continue
-		}
 		out := kmsg.NewListGroupsResponseGroup()
 		out.Group, out.ProtocolType, out.GroupState, out.GroupType = id, g.protocolType, string(g.phase), classicType
-		resp.Groups = append(resp.Groups, out)
+		if g.consumer != nil {
+			out.ProtocolType, out.GroupState, out.GroupType = consumerType, g.consumer.State(), consumerType
+		}
+		if wanted(req.StatesFilter, out.GroupState) && wanted(req.TypesFilter, out.GroupType) {
+			resp.Groups = append(resp.Groups, out)
+		}
 	}
 	s.reply(c, resp)
 }

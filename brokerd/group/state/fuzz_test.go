@@ -22,6 +22,13 @@ func FuzzLoad(f *testing.F) {
 	for _, r := range []machine.Record{offset, whole, groupTombstone("g"), offsetRecord("g", Partition{"foo", 1}, nil), {Key: []byte{0, 3}, Value: []byte{1}}} {
 		f.Add(r.Key, r.Value, r.Value != nil)
 	}
+	w := newWorld(f)
+	w.setTopic("foo", 2)
+	w.ask("a", joinBeat("g", "a"))
+	for _, r := range w.log {
+		f.Add(r.Key, r.Value, true)
+	}
+	img := w.image
 	f.Fuzz(func(t *testing.T, key, value []byte, given bool) {
 		r := machine.Record{Key: key, Value: value}
 		if !given {
@@ -31,7 +38,7 @@ func FuzzLoad(f *testing.F) {
 		if err := s.Load(machine.Stored{Record: r}); err != nil {
 			return
 		}
-		s.Loaded(now, nil)
+		s.Loaded(now, img)
 		s.check(t)
 		e, _ := decode(r)
 		if e.offset == nil {

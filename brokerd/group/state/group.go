@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
@@ -25,12 +26,18 @@ const (
 )
 
 // consumerType is the protocol type of consumers. Kafka Connect, for example, uses another.
-const consumerType = "consumer"
+// It is also the group type of KIP-848.
+const consumerType = consumer.ProtocolType
 
 // group is the state of one group. The fields offsets and recorded change only when a committed record or marker
 // is applied.
 type group struct {
-	id    string
+	id string
+	// consumer holds the members of a KIP-848 group, and is nil for a classic group. While it is set, the classic fields
+	// from phase to syncBy describe an empty group.
+	consumer *consumer.Group
+	decisions
+
 	phase phase
 	// since is when the phase began.
 	since time.Time
@@ -143,6 +150,20 @@ func (g *group) find(id string, instance *string) (*member, *kerr.Error) {
 	return m, nil
 }
 
+// isEmpty reports whether the group has no members, and none is expected.
+func (g *group) isEmpty() bool {
+	if g.consumer != nil {
+		return g.consumer.IsEmpty()
+	}
+	return g.phase == empty
+}
+
+// isUnused reports whether the group has no members, records, waiting calls, jobs or writes in flight.
+func (g *group) isUnused() bool {
+	return len(g.members)+len(g.pending)+len(g.offsets)+len(g.undecided)+len(g.waiting)+g.writes == 0 &&
+		!g.recorded && g.consumer == nil && !g.resolving
+}
+
 func (g *group) enter(p phase, now time.Time) { g.phase, g.since = p, now }
 
 // add adds a member. The first member becomes the leader.
@@ -198,6 +219,9 @@ func (g *group) allJoined() bool {
 // subscribes reports whether any member subscribes to a topic. known is false during a rebalance, and if the members do
 // not use the consumer protocol.
 func (g *group) subscribes(topic string) (subscribed, known bool) {
+	if g.consumer != nil {
+		return g.consumer.Subscribes(topic), true
+	}
 	if g.protocolType != consumerType || g.phase != stable && g.phase != empty {
 		return true, false
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -27,6 +28,9 @@ type Groups struct {
 	transactions transactions
 	// cleanup is the time of the next check for expired offsets.
 	cleanup time.Time
+	// image is the newest metadata. For topicsChanged, see [consumer.Env].
+	image         *fsm.Image
+	topicsChanged int64
 
 	// now and out are the time and the effects of the current event.
 	now time.Time
@@ -42,10 +46,24 @@ func New(limits Limits, budget Budget, random *rand.Rand) *Groups {
 func (s *Groups) Size() (groups, offsets int) { return len(s.groups), s.offsets }
 
 // Handle processes ListGroups, [Marker], or one of these requests for a single group: JoinGroup, SyncGroup, Heartbeat,
-// LeaveGroup, OffsetCommit, [TxnCommit], OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups, OffsetDelete.
+// LeaveGroup, OffsetCommit, [TxnCommit], OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups, OffsetDelete,
+// [consumer.Heartbeat], ConsumerGroupDescribe.
 func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 	s.now = now
+	if g := s.orderedBy(c.Request); g != nil {
+		s.submit(g, c)
+	} else {
+		s.dispatch(c)
+	}
+	return s.effects()
+}
+
+func (s *Groups) dispatch(c *machine.Call) {
 	switch req := c.Request.(type) {
+	case *consumer.Heartbeat:
+		s.consumerHeartbeat(c, req)
+	case *kmsg.ConsumerGroupDescribeRequest:
+		s.describeConsumer(c, req)
 	case *kmsg.JoinGroupRequest:
 		s.join(c, req)
 		s.account(s.groups[req.Group])
@@ -75,7 +93,6 @@ func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 	default:
 		s.refuse(c, kerr.InvalidRequest)
 	}
-	return s.effects()
 }
 
 // CompleteWrite applies the result of a write. Committed writes must be completed in log order.
@@ -95,12 +112,6 @@ func (s *Groups) CompleteWrite(now time.Time, w *machine.Write, o machine.Outcom
 	return s.effects()
 }
 
-// SetImage implements [machine.Machine]. Classic groups do not depend on the metadata.
-func (s *Groups) SetImage(time.Time, *fsm.Image) machine.Effects { return machine.Effects{} }
-
-// CompleteJob implements [machine.Machine]. Classic groups start no jobs.
-func (s *Groups) CompleteJob(time.Time, machine.Job) machine.Effects { return machine.Effects{} }
-
 // Next returns when [Groups.Tick] must be called next.
 func (s *Groups) Next() time.Time {
 	if next := s.timers.Next(); !next.IsZero() && next.Before(s.cleanup) {
@@ -116,6 +127,10 @@ func (s *Groups) Tick(now time.Time) machine.Effects {
 		g, due := s.timers.Due(now)
 		if !due {
 			break
+		}
+		if g.consumer != nil || g.deciding {
+			s.advance(g) // it schedules the next check, now or after the write in flight
+			continue
 		}
 		s.handleTimeouts(g)
 		s.account(g)
@@ -169,10 +184,10 @@ func (s *Groups) group(id string) *group {
 	return g
 }
 
-// dropIfUnused drops a group that has no members, records or writes in flight. Kafka waits for the next retention
-// check, which lets a client pile up empty groups.
+// dropIfUnused drops an unused group at once. Kafka waits for the next retention check, which lets a client pile up
+// empty groups.
 func (s *Groups) dropIfUnused(g *group) {
-	if len(g.members)+len(g.pending)+len(g.offsets)+len(g.undecided)+g.writes > 0 || g.recorded || s.groups[g.id] != g {
+	if !g.isUnused() || s.groups[g.id] != g {
 		return
 	}
 	s.timers.Remove(g)

@@ -52,8 +52,8 @@ func (s *Groups) join(c *machine.Call, req *kmsg.JoinGroupRequest) {
 	s.completeIfAllJoined(g)
 }
 
-// checkJoin validates a JoinGroup against the limits and the group's protocols. g is nil if the group does not exist.
-func (s *Groups) checkJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
+// checkJoinFields validates a JoinGroup against the limits, for either type of group.
+func (s *Groups) checkJoinFields(req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := millis(req.SessionTimeoutMillis)
 	switch {
 	case session < s.limits.SessionMin || session > s.limits.SessionMax:
@@ -63,6 +63,17 @@ func (s *Groups) checkJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
 	case len(req.ProtocolType) > nameBytesMax || len(req.Protocols) > protocolsMax,
 		slices.ContainsFunc(req.Protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return len(p.Name) > nameBytesMax }):
 		return kerr.InconsistentGroupProtocol
+	case protocolBytes(req.Protocols) > protocolBytesMax:
+		return kerr.MessageTooLarge
+	}
+	return nil
+}
+
+// checkJoin validates a JoinGroup against the limits and the group's protocols. g is nil if the group does not exist.
+func (s *Groups) checkJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
+	switch refusal := s.checkJoinFields(req); {
+	case refusal != nil:
+		return refusal
 	case g == nil && req.MemberID != "":
 		return kerr.UnknownMemberID
 	case g == nil:

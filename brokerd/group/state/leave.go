@@ -58,9 +58,10 @@ func (s *Groups) leaveOne(groupID, id string, instance *string) *kerr.Error {
 
 // Abandon handles a JoinGroup whose connection closed before the response. A new member is removed at once: it cannot
 // send heartbeats, so it would hold memory and partitions until its session expired. An established member stays,
-// because it may reconnect.
+// because it may reconnect. A call that waits for a decision of a KIP-848 group is dropped.
 func (s *Groups) Abandon(now time.Time, c *machine.Call) machine.Effects {
 	s.now = now
+	s.forgetWaiting(c)
 	req, ok := c.Request.(*kmsg.JoinGroupRequest)
 	if !ok || s.groups[req.Group] == nil {
 		return machine.Effects{}

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
+)
 
 // Limits holds the configurable timeouts and size limits of groups (I20). Zero values select the defaults, which match
 // Kafka's except for MembersMax.
@@ -20,6 +24,8 @@ type Limits struct {
 	// CleanupInterval is how often expired offsets are deleted (offsets.retention.check.interval.ms). Default 10
 	// minutes.
 	CleanupInterval time.Duration
+	// Consumer holds the settings of KIP-848 groups.
+	Consumer consumer.Config
 	// TransactionTimeoutMax is the longest duration of a transaction (transaction.max.timeout.ms). Default 15 minutes.
 	TransactionTimeoutMax time.Duration
 }
@@ -56,5 +62,6 @@ func (l Limits) WithDefaults() Limits {
 	if l.MetadataBytesMax == 0 {
 		l.MetadataBytesMax = 4096
 	}
+	l.Consumer = l.Consumer.WithDefaults()
 	return l
 }

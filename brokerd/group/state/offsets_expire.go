@@ -17,8 +17,8 @@ func (s *Groups) expireOffsets() {
 				old = append(old, p)
 			}
 		}
-		over := g.phase == empty && len(old) == len(g.offsets) && len(g.undecided)+g.writes == 0
-		if len(old) > 0 || over && g.recorded {
+		over := g.isEmpty() && len(old) == len(g.offsets) && len(g.undecided)+g.writes == 0
+		if len(old) > 0 || over && (g.recorded || g.consumer != nil) {
 			s.writeTombstones(g, old, over, func(*kerr.Error) {}) // the next check retries a failure
 		}
 	}
@@ -30,8 +30,10 @@ func (s *Groups) expired(g *group, p Partition) bool {
 	o := g.offsets[p]
 	since := o.CommittedMs
 	switch {
-	case g.protocolType == "":
-	case g.phase == empty:
+	case g.consumer != nil && g.isEmpty():
+		since = max(since, g.consumer.EmptySince().UnixMilli())
+	case g.consumer == nil && g.protocolType == "":
+	case g.isEmpty():
 		since = max(since, g.since.UnixMilli())
 	default:
 		if subscribed, known := g.subscribes(p.Topic); subscribed || !known {

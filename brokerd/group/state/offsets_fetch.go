@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
-// fetch handles OffsetFetch for one group, in the format of version 8. A partition without a committed offset gets
+// fetch handles OffsetFetch for one group, in the format of version 9. A partition without a committed offset gets
 // offset -1 and no error. With RequireStable, a partition gets UNSTABLE_OFFSET_COMMIT while a transaction can still
 // change its offset (KIP-447).
 func (s *Groups) fetch(c *machine.Call, req *kmsg.OffsetFetchRequest) {
@@ -23,6 +23,12 @@ func (s *Groups) fetch(c *machine.Call, req *kmsg.OffsetFetchRequest) {
 	g := s.groups[requested.Group]
 	if g != nil {
 		offsets = g.offsets
+	}
+	if g != nil && g.consumer != nil {
+		if refusal := g.consumer.CheckFetch(requested.MemberID, requested.MemberEpoch); refusal != nil {
+			s.refuse(c, refusal)
+			return
+		}
 	}
 	if requested.Topics == nil {
 		out.Topics = allOffsets(offsets)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
@@ -47,7 +48,7 @@ type Offset struct {
 	position int64
 }
 
-// entry is a decoded record. At most one of partition and isGroup is set.
+// entry is a decoded record. At most one of partition, isGroup and consumer is set.
 type entry struct {
 	group string
 	// partition is set for an offset record. offset is nil for a tombstone.
@@ -56,6 +57,8 @@ type entry struct {
 	// isGroup is set for a group metadata record. value is nil for a tombstone.
 	isGroup bool
 	value   *kmsg.GroupMetadataValue
+	// consumer is set for a record of a KIP-848 group.
+	consumer *consumer.Record
 }
 
 // offsetRecord encodes a committed offset, or a tombstone if o is nil.
@@ -83,7 +86,7 @@ func groupTombstone(group string) machine.Record {
 // record encodes the group's metadata. If assignments is nil, it uses the members' current assignments.
 func (g *group) record(now time.Time, assignments map[string][]byte) machine.Record {
 	value := kmsg.GroupMetadataValue{
-		Version: groupValue, ProtocolType: g.protocolType, Generation: g.generation, Protocol: nullable(g.protocol), Leader: nullable(g.leader),
+		ProtocolType: g.protocolType, Generation: g.generation, Protocol: nullable(g.protocol), Leader: nullable(g.leader),
 		CurrentStateTimestamp: now.UnixMilli(),
 	}
 	for _, m := range g.inOrder() {
@@ -97,10 +100,15 @@ func (g *group) record(now time.Time, assignments map[string][]byte) machine.Rec
 		}
 		value.Members = append(value.Members, entry)
 	}
-	return machine.Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: g.id}).AppendTo(nil), Value: value.AppendTo(nil)}
+	return groupRecord(g.id, &value)
 }
 
-// decode parses a record. It returns a zero entry for unknown record types, such as those of KIP-848.
+func groupRecord(group string, value *kmsg.GroupMetadataValue) machine.Record {
+	value.Version = groupValue
+	return machine.Record{Key: groupTombstone(group).Key, Value: value.AppendTo(nil)}
+}
+
+// decode parses a record. It returns a zero entry for unknown record types, such as those of share groups.
 func decode(r machine.Record) (entry, error) {
 	if len(r.Key) < 2 {
 		return entry{}, fmt.Errorf("%w: key of %d bytes", ErrMalformed, len(r.Key))
@@ -110,9 +118,15 @@ func decode(r machine.Record) (entry, error) {
 		return decodeOffset(r)
 	case groupKey:
 		return decodeGroup(r)
-	default:
+	}
+	record, err := consumer.Decode(r)
+	if err != nil {
+		return entry{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	if record == nil {
 		return entry{}, nil
 	}
+	return entry{group: record.Group, consumer: record}, nil
 }
 
 func decodeOffset(r machine.Record) (entry, error) {

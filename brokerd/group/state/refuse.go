@@ -3,6 +3,8 @@ package state
 import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 )
 
 // Refuse returns an error response to a group request. Depending on the API, the code is set at the top level, per
@@ -11,6 +13,15 @@ func Refuse(request kmsg.Request, refusal *kerr.Error) kmsg.Response {
 	code := refusal.Code
 	resp := request.ResponseKind()
 	switch req := request.(type) {
+	case *kmsg.ConsumerGroupHeartbeatRequest, *consumer.Heartbeat:
+		resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode = code
+	case *kmsg.ConsumerGroupDescribeRequest:
+		r := resp.(*kmsg.ConsumerGroupDescribeResponse)
+		for _, id := range req.Groups {
+			out := kmsg.NewConsumerGroupDescribeResponseGroup()
+			out.Group, out.ErrorCode = id, code
+			r.Groups = append(r.Groups, out)
+		}
 	case *kmsg.JoinGroupRequest:
 		r := resp.(*kmsg.JoinGroupResponse)
 		r.ErrorCode, r.MemberID, r.Members = code, req.MemberID, []kmsg.JoinGroupResponseMember{}

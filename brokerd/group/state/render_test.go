@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,7 +19,11 @@ func (w *world) hear(client string, resp kmsg.Response) {
 	case *kmsg.JoinGroupResponse:
 		w.hearJoined(client, r)
 	case *kmsg.SyncGroupResponse:
-		w.say("%s: synced%s", client, either(r.ErrorCode, fmt.Sprintf(" %q", r.MemberAssignment)))
+		w.say("%s: synced%s", client, either(r.ErrorCode, " "+assignmentText(r.MemberAssignment)))
+	case *kmsg.ConsumerGroupHeartbeatResponse:
+		w.hearBeat(client, r)
+	case *kmsg.ConsumerGroupDescribeResponse:
+		w.hearMembers(r.Groups[0])
 	case *kmsg.HeartbeatResponse:
 		w.say("%s: heard%s", client, either(r.ErrorCode, ""))
 	case *kmsg.LeaveGroupResponse:
@@ -44,11 +49,7 @@ func (w *world) hear(client string, resp kmsg.Response) {
 	case nil:
 		w.say("%s: disconnected", client)
 	case *kmsg.OffsetFetchResponse:
-		for _, t := range r.Groups[0].Topics {
-			for _, p := range t.Partitions {
-				w.say("%s/%d at %d%s", t.Topic, p.Partition, p.Offset, either(p.ErrorCode, ""))
-			}
-		}
+		w.hearOffsets(r.Groups[0])
 	case *kmsg.DescribeGroupsResponse:
 		w.hearDescribed(r.Groups[0])
 	case *kmsg.ListGroupsResponse:
@@ -66,6 +67,17 @@ func (w *world) hear(client string, resp kmsg.Response) {
 		}
 	default:
 		w.t.Fatalf("%T is not told", r)
+	}
+}
+
+func (w *world) hearOffsets(g kmsg.OffsetFetchResponseGroup) {
+	if code := g.ErrorCode; code != 0 {
+		w.say("offsets%s", either(code, ""))
+	}
+	for _, t := range g.Topics {
+		for _, p := range t.Partitions {
+			w.say("%s/%d at %d%s", t.Topic, p.Partition, p.Offset, either(p.ErrorCode, ""))
+		}
 	}
 }
 
@@ -101,7 +113,7 @@ func (w *world) hearJoined(client string, r *kmsg.JoinGroupResponse) {
 func (w *world) hearDescribed(g kmsg.DescribeGroupsResponseGroup) {
 	w.say("%s %s protocol=%q%s", g.Group, g.State, g.Protocol, either(g.ErrorCode, ""))
 	for _, m := range g.Members {
-		line := fmt.Sprintf("  %s %q", w.name(m.MemberID), m.MemberAssignment)
+		line := fmt.Sprintf("  %s %s", w.name(m.MemberID), assignmentText(m.MemberAssignment))
 		if m.InstanceID != nil {
 			line += " instance=" + *m.InstanceID
 		}
@@ -130,7 +142,7 @@ func (w *world) recordText(r machine.Record) string {
 	case e.isGroup:
 		line := fmt.Sprintf("group %s generation=%d protocol=%q", e.group, e.value.Generation, text(e.value.Protocol))
 		for _, m := range e.value.Members {
-			line += fmt.Sprintf(" %s=%q", w.name(m.MemberID), m.Assignment)
+			line += fmt.Sprintf(" %s=%s", w.name(m.MemberID), assignmentText(m.Assignment))
 		}
 		return line
 	case e.offset == nil:
@@ -163,10 +175,16 @@ func (s *Groups) check(t tester) {
 				t.Errorf("group %s is %s and member %s waits: to join %t, to sync %t", id, g.phase, m.id, m.joining != nil, m.syncing != nil)
 			}
 		}
-		if at, due := g.nextDeadline(); due && (g.At().IsZero() || g.At().After(at)) {
+		if at, due := g.nextDeadline(); due && !g.deciding && (g.At().IsZero() || g.At().After(at)) {
 			t.Errorf("group %s is checked at %s but has a deadline at %s", id, g.At(), at)
 		}
-		if len(g.members)+len(g.pending)+len(g.offsets)+len(g.undecided)+g.writes == 0 && !g.recorded {
+		if !g.deciding && len(g.decided)+len(g.waiting) > 0 {
+			t.Errorf("group %s holds calls but has no write in flight", id)
+		}
+		if g.consumer != nil && (len(g.members) > 0 || g.recorded) {
+			t.Errorf("group %s has both types", id)
+		}
+		if g.isUnused() {
 			t.Errorf("group %s is unused but was not dropped", id)
 		}
 	}
@@ -183,16 +201,30 @@ func (l ledger) Add(host string, bytes int) {
 	}
 }
 
-// checkBudget compares the budget with a recount of all groups.
+// checkBudget compares the budget with a recount of all classic groups. world.checkReload checks the KIP-848 groups.
 func (s *Groups) checkBudget(t tester) {
-	want := ledger{}
-	want.Add(transactionsHost, s.checkTransactions(t))
+	rest := s.consumerUsage(t)
 	for _, g := range s.groups {
-		for host, bytes := range g.usage() {
-			want.Add(host, bytes)
+		if g.consumer != nil {
+			return
 		}
 	}
-	if !maps.Equal(s.budget.(ledger), want) {
-		t.Errorf("the budget has %v, the groups use %v", s.budget, want)
+	if len(rest) > 0 {
+		t.Errorf("the budget has %v more than the groups use", rest)
 	}
+}
+
+// consumerUsage returns the budget without the classic members, the pending offsets and the held calls.
+func (s *Groups) consumerUsage(t tester) ledger {
+	rest := maps.Clone(s.budget.(ledger))
+	rest.Add(transactionsHost, -s.checkTransactions(t))
+	for _, g := range s.groups {
+		for host, bytes := range g.usage() {
+			rest.Add(host, -bytes)
+		}
+		for _, c := range slices.Concat(g.decided, g.waiting) {
+			rest.Add(c.Host, -c.bytes)
+		}
+	}
+	return rest
 }

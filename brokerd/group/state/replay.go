@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -21,30 +22,46 @@ func (s *Groups) Load(r machine.Stored) error {
 		}
 	}
 	e, err := decode(r.Record)
-	if err != nil || e.partition == nil && !e.isGroup {
+	if err != nil || e.partition == nil && !e.isGroup && e.consumer == nil {
 		return err
 	}
 	s.apply(e, r)
-	if e.value != nil {
-		s.groups[e.group].restore(e.value)
+	if e.isGroup {
+		s.groups[e.group].restore(cmp.Or(e.value, &kmsg.GroupMetadataValue{}))
 	}
 	return nil
 }
 
 // Loaded finishes loading. Each restored member gets a full session timeout to find this coordinator.
-func (s *Groups) Loaded(now time.Time, _ *fsm.Image) machine.Effects {
+func (s *Groups) Loaded(now time.Time, img *fsm.Image) machine.Effects {
 	s.now = now
 	s.transactions.loaded = now
+	s.SetImage(now, img)
 	s.cleanup = now.Add(s.limits.CleanupInterval)
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
-		for _, m := range g.members {
-			s.touch(g, m)
+		if g.consumer != nil {
+			s.clearClassic(g)
+			g.consumer.Loaded(s.env())
 		}
-		s.account(g)
-		s.dropIfUnused(g)
+		s.resume(g)
+		s.advance(g)
 	}
 	return s.effects()
+}
+
+// resume starts the sessions of restored classic members. A group without a leader was converted from KIP-848 with an
+// incomplete assignment, so it rebalances.
+func (s *Groups) resume(g *group) {
+	members := g.inOrder()
+	for _, m := range members {
+		s.touch(g, m)
+	}
+	if g.leader == "" && len(members) > 0 {
+		g.leader = members[0].id
+		s.rebalance(g)
+	}
+	s.account(g)
 }
 
 // fold applies a committed record that this coordinator wrote.
@@ -62,6 +79,8 @@ func (s *Groups) apply(e entry, r machine.Stored) {
 	before := len(g.offsets)
 	defer func() { s.offsets += len(g.offsets) - before }()
 	switch {
+	case e.consumer != nil:
+		s.applyConsumer(g, e.consumer)
 	case e.isGroup:
 		g.recorded = e.value != nil
 	case e.offset == nil:
@@ -92,7 +111,7 @@ func (g *group) restore(v *kmsg.GroupMetadataValue) {
 		}
 		g.add(m)
 	}
-	if _, ok := g.members[text(v.Leader)]; ok {
+	if _, ok := g.members[text(v.Leader)]; ok || v.Leader == nil {
 		g.leader = text(v.Leader)
 	}
 	g.phase, g.since = stable, time.UnixMilli(v.CurrentStateTimestamp)

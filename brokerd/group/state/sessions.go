@@ -33,6 +33,10 @@ func (s *Groups) touch(g *group, m *member) {
 
 // nextDeadline returns the earliest timeout in the group.
 func (g *group) nextDeadline() (at time.Time, ok bool) {
+	if g.consumer != nil {
+		at = g.consumer.Next()
+		return at, !at.IsZero()
+	}
 	consider := func(t time.Time) {
 		if !t.IsZero() && (!ok || t.Before(at)) {
 			at, ok = t, true

@@ -48,7 +48,8 @@ type world struct {
 	now, start time.Time
 	limits     Limits
 	groups     *Groups
-	log        []machine.Stored
+	consumerWorld
+	log []machine.Stored
 	// held lists the writes in flight. They stall while holding is set, and fail if refusal is set.
 	held    []*machine.Write
 	holding bool
@@ -71,6 +72,7 @@ func newWorld(t tester) *world {
 		t: t, now: start, start: start, limits: Limits{}.WithDefaults(), last: map[string]string{}, calls: map[*machine.Call]string{},
 		names: map[string]string{}, given: map[string]int{}, generations: map[string]int32{},
 	}
+	w.consumerWorld = newConsumerWorld(t)
 	w.restart()
 	return w
 }
@@ -84,8 +86,8 @@ func (w *world) restart() {
 			w.t.Fatalf("load: %v", err)
 		}
 	}
-	w.groups.Loaded(w.now, nil)
-	w.held = nil
+	w.groups.Loaded(w.now, w.image)
+	w.held, w.jobs = nil, nil
 }
 
 // run executes one command: its first words are positional, the rest is key=value.
@@ -101,6 +103,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"set": w.cmdSet, "join": w.cmdJoin, "sync": w.cmdSync, "heartbeat": w.cmdHeartbeat, "leave": w.cmdLeave, "commit": w.cmdCommit,
 		"offsets": w.cmdOffsets, "describe": w.cmdDescribe, "list": w.cmdList, "delete": w.cmdDelete, "delete-offsets": w.cmdDeleteOffsets,
 		"wait": w.cmdWait, "failover": w.cmdFailover, "log": w.cmdLog, "txn-commit": w.cmdTxnCommit, "marker": w.cmdMarker,
+		"topic": w.cmdTopic, "beat": w.cmdBeat, "members": w.cmdMembers, "resolve": w.cmdResolve, "give-up": w.cmdGiveUp,
 	}
 	command, ok := commands[d.Cmd]
 	if !ok {
@@ -108,6 +111,7 @@ func (w *world) run(d *datadriven.TestData) string {
 	}
 	command(d, words)
 	w.groups.check(w.t)
+	w.checkReload()
 	if w.out.Len() == 0 {
 		return "ok\n"
 	}
@@ -133,7 +137,7 @@ func (w *world) cmdSet(d *datadriven.TestData, _ []string) {
 			w.completeWrites()
 			continue
 		default:
-			w.t.Fatalf("unknown setting %s", a.Key)
+			w.setConsumer(a.Key, value)
 		}
 		w.groups.limits = w.limits
 	}
@@ -148,7 +152,10 @@ func (w *world) cmdJoin(d *datadriven.TestData, words []string) {
 	req.RebalanceTimeoutMillis = int32(w.duration(option(d, "rebalance", "60s")).Milliseconds())
 	req.InstanceID = nullable(option(d, "instance", ""))
 	req.ProtocolType = option(d, "type", consumerType)
-	subscription := kmsg.ConsumerMemberMetadata{Topics: strings.Split(option(d, "topics", "foo"), ",")}
+	subscription := kmsg.ConsumerMemberMetadata{Topics: strings.Split(option(d, "topics", "foo"), ","), Version: 1}
+	for _, t := range w.partitionList(option(d, "owned", "")) {
+		subscription.OwnedPartitions = append(subscription.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition(t))
+	}
 	for name := range strings.SplitSeq(option(d, "protocols", "range"), ",") {
 		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: name, Metadata: subscription.AppendTo(nil)})
 	}
@@ -162,7 +169,7 @@ func (w *world) cmdSync(d *datadriven.TestData, words []string) {
 	req.InstanceID = nullable(option(d, "instance", ""))
 	for _, a := range d.CmdArgs {
 		if id, ok := w.idNamed(a.Key); ok && len(a.Vals) == 1 {
-			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: []byte(a.Vals[0])})
+			req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: w.assignmentBytes(a.Vals[0])})
 		}
 	}
 	w.ask(words[1], req)
@@ -194,7 +201,7 @@ func (w *world) cmdCommit(d *datadriven.TestData, words []string) {
 			p := kmsg.NewOffsetCommitRequestTopicPartition()
 			p.Partition, p.Offset = int32(w.number(partition)), int64(w.number(a.Vals[0]))
 			p.Metadata = kmsg.StringPtr(strings.Repeat("x", w.number(option(d, "metadata", "0"))))
-			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}})
+			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: topic, TopicID: w.topicID(topic), Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}})
 		}
 	}
 	w.ask(words[1], req)
@@ -203,7 +210,10 @@ func (w *world) cmdCommit(d *datadriven.TestData, words []string) {
 // cmdOffsets: offsets GROUP [foo/0 ...] [stable=true].
 func (w *world) cmdOffsets(d *datadriven.TestData, words []string) {
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Version, req.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: words[0]}}
+	req.Version, req.Groups = 9, []kmsg.OffsetFetchRequestGroup{{Group: words[0], MemberEpoch: -1}}
+	if d != nil && d.HasArg("id") {
+		req.Groups[0].MemberID, req.Groups[0].MemberEpoch = kmsg.StringPtr(w.idOf(d, "")), w.generation(d, "")
+	}
 	req.RequireStable = d != nil && d.HasArg("stable")
 	for _, word := range words[1:] {
 		topic, partition, _ := strings.Cut(word, "/")
@@ -287,7 +297,7 @@ func (w *world) act(e machine.Effects) {
 			w.heard(client, r.To.Request, r.Response)
 		}
 	}
-	w.held = append(w.held, e.Writes...)
+	w.held, w.jobs = append(w.held, e.Writes...), append(w.jobs, e.Jobs...)
 	w.completeWrites()
 }
 
@@ -303,8 +313,8 @@ func (w *world) completeWrites() {
 			}
 			for i, r := range next.Records {
 				w.log = append(w.log, machine.Stored{Record: r, Offset: first + int64(i), Transaction: next.Transaction})
-				w.say("log: %s", w.recordText(r))
 			}
+			w.sayRecords(next.Records)
 		}
 		w.act(w.groups.CompleteWrite(w.now, next, machine.Outcome{InLog: w.refusal == nil, Offset: first, Refusal: w.refusal}))
 	}

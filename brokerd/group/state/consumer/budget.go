@@ -1,0 +1,71 @@
+package consumer
+
+import (
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+const (
+	// profileBytesMax bounds the subscription and the protocols of one member.
+	profileBytesMax = 4 << 20
+	// MemberOverhead estimates the structs and map entries of a member. It includes one group, because each member can
+	// create its own.
+	MemberOverhead = 2 << 10
+	// nameOverhead approximates the string header and the index entry of a topic name or a protocol.
+	nameOverhead = 48
+	// partitionBytes approximates a partition in a target, or in an assignment and the index of owners.
+	partitionBytes = 48
+	// sharedHost is charged for the resolved regular expressions, which belong to no single member.
+	sharedHost = "regular expressions"
+)
+
+func namesBytes(names []string) int {
+	size := 0
+	for _, name := range names {
+		size += nameOverhead + len(name)
+	}
+	return size
+}
+
+func (p *profile) bytes() int {
+	size := len(p.instance) + len(p.rack) + len(p.clientID) + len(p.regex) + namesBytes(p.topics)
+	for _, protocol := range p.protocols {
+		size += nameOverhead + len(protocol.Name) + len(protocol.Metadata)
+	}
+	return size
+}
+
+// bytesOf returns the memory that the budget records for a member.
+func (g *Group) bytesOf(m *member) int {
+	return MemberOverhead + len(g.id) + len(m.id) + m.bytes() + partitionBytes*(len(m.wanted)+len(m.assigned)+len(m.revoking))
+}
+
+// checkBudget rejects a member that needs too much memory. A member that does not grow always passes, so existing groups
+// keep working while the budget is exhausted.
+func (d *Draft) checkBudget(old member, id string, p *profile) *Refusal {
+	size := p.bytes()
+	if size > profileBytesMax {
+		return refuse(kerr.InvalidRequest, "the subscription needs %d bytes, and the limit is %d; use a regular expression", size, profileBytesMax)
+	}
+	growth := size - old.bytes() + len(id) - len(old.id) + d.newPartitionsBytes(p.topics)
+	if old.id == "" {
+		growth += MemberOverhead + len(d.g.id)
+	}
+	if growth > 0 && !d.env.Budget.Allows(p.host, growth) {
+		return refuse(kerr.CoordinatorNotAvailable, "group members use too much of the broker's memory; retry later")
+	}
+	return nil
+}
+
+// newPartitionsBytes estimates the memory for assigning those of the topics that the group does not have yet.
+func (d *Draft) newPartitionsBytes(topics []string) int {
+	size := 0
+	for _, name := range topics {
+		if d.g.Subscribes(name) {
+			continue
+		}
+		if t, exists := d.env.Image.TopicByName(name); exists {
+			size += 2 * partitionBytes * int(t.NumPartitions())
+		}
+	}
+	return size
+}

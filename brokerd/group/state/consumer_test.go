@@ -1,0 +1,174 @@
+package state
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
+	"github.com/skiffmq/skiff/brokerd/shard/machine"
+)
+
+// beat sends a heartbeat. It returns nil if the heartbeat waits.
+func (w *world) beat(req *consumer.Heartbeat) (resp *kmsg.ConsumerGroupHeartbeatResponse) {
+	w.heard = func(_ string, asked kmsg.Request, r kmsg.Response) {
+		if asked == req {
+			resp = r.(*kmsg.ConsumerGroupHeartbeatResponse)
+		}
+	}
+	w.ask(req.MemberID, req)
+	return resp
+}
+
+// largeGroup returns a world whose group g has this many members, each with two partitions.
+func largeGroup(t tester, members int) *world {
+	w := newWorld(t)
+	w.setTopic("foo", int32(2*members))
+	for round := range 3 { // a member that joins again has revoked its partitions
+		for i := range members {
+			w.beat(joinBeat("g", fmt.Sprint("m", i)))
+		}
+		w.wait(time.Duration(1+round) * time.Second)
+	}
+	if state := w.groups.groups["g"].consumer.State(); state != "Stable" {
+		t.Fatalf("the group is %s", state)
+	}
+	return w
+}
+
+// Allocations stand in for time, which is too noisy to compare. BenchmarkConsumerHeartbeat measures it.
+func TestTheCostOfAHeartbeatDoesNotGrowWithTheGroup(t *testing.T) {
+	allocations := func(members int) (idle, writing float64) {
+		w := largeGroup(t, members)
+		idle = testing.AllocsPerRun(20, func() {
+			w.groups.Handle(w.now, &machine.Call{Request: plainBeat("g", "m1", w.generations["m1"]), ClientID: "m1", Host: "/10.0.0.1"})
+		})
+		req := plainBeat("g", "m1", w.generations["m1"])
+		writing = testing.AllocsPerRun(20, func() {
+			req.RebalanceTimeoutMillis += 1000
+			write := w.groups.Handle(w.now, &machine.Call{Request: req, ClientID: "m1", Host: "/10.0.0.1"}).Writes[0]
+			w.groups.CompleteWrite(w.now, write, machine.Outcome{InLog: true})
+		})
+		return idle, writing
+	}
+	idleSmall, writingSmall := allocations(5)
+	if idle, writing := allocations(1000); idle > idleSmall || writing > writingSmall {
+		t.Fatalf("a heartbeat allocates %v times, or %v with a write; with 5 members it is %v and %v", idle, writing, idleSmall, writingSmall)
+	}
+}
+
+func BenchmarkConsumerHeartbeat(b *testing.B) {
+	for _, members := range []int{10, 1000, 10_000} {
+		b.Run(fmt.Sprint(members), func(b *testing.B) {
+			w := largeGroup(b, members)
+			c := &machine.Call{Request: plainBeat("g", "m1", w.generations["m1"]), ClientID: "m1", Host: "/10.0.0.1"}
+			for b.Loop() {
+				w.groups.Handle(w.now, c)
+			}
+		})
+	}
+}
+
+// limited is a Budget with a limit for each host.
+type limited struct {
+	ledger
+	bytesMax *int
+}
+
+func (l limited) Allows(host string, bytes int) bool { return l.ledger[host]+bytes <= *l.bytesMax }
+
+func TestConsumersCountAgainstTheBudget(t *testing.T) {
+	w := newWorld(t)
+	w.setTopic("foo", 1)
+	w.setTopic("large", 1000)
+	budget := limited{ledger{}, new(3 * consumer.MemberOverhead)}
+	w.groups = New(w.limits, budget, rand.New(rand.NewPCG(1, 2)))
+	w.groups.Loaded(w.now, w.image)
+	expect := func(what string, req *consumer.Heartbeat, want *kerr.Error) {
+		t.Helper()
+		if resp := w.beat(req); resp == nil || kerr.TypedErrorForCode(resp.ErrorCode) != want {
+			t.Fatalf("%s gets %+v, want %v", what, resp, want)
+		}
+	}
+	large := joinBeat("g", "a")
+	large.SubscribedTopicNames = []string{"large"}
+	expect("a member with many partitions", large, kerr.CoordinatorNotAvailable)
+	expect("the first member", joinBeat("g", "a"), nil)
+	expect("the second member", joinBeat("g", "b"), nil)
+	expect("the third member", joinBeat("other", "c"), kerr.CoordinatorNotAvailable)
+	expect("a member that does not grow", joinBeat("g", "a"), nil)
+
+	regex := plainBeat("g", "a", w.generations["a"])
+	regex.SubscribedTopicRegex = new("l.*")
+	expect("a regular expression", regex, nil)
+	if w.cmdResolve(nil, nil); w.groups.groups["g"].consumer.Subscribes("large") {
+		t.Fatal("a regular expression has added partitions beyond the budget")
+	}
+
+	w.holding = true
+	w.beat(plainBeat("g", "b", -1))
+	expect("a call that would have to wait", plainBeat("g", "a", -1), kerr.CoordinatorNotAvailable)
+	*budget.bytesMax *= 2
+	before := budget.ledger["/10.0.0.1"]
+	if w.beat(plainBeat("g", "a", -1)) != nil || budget.ledger["/10.0.0.1"] <= before {
+		t.Fatal("a waiting call does not count")
+	}
+	if w.groups.Release(); len(budget.ledger) > 0 {
+		t.Fatalf("the budget has %v after Release", budget.ledger)
+	}
+}
+
+func TestOversizedHeartbeatsAreRefused(t *testing.T) {
+	w := newWorld(t)
+	for name, c := range map[string]struct {
+		change func(*consumer.Heartbeat)
+		want   *kerr.Error
+	}{
+		"member id": {func(h *consumer.Heartbeat) { h.MemberID = strings.Repeat("x", 1<<15) }, kerr.InvalidRequest},
+		"topics":    {func(h *consumer.Heartbeat) { h.SubscribedTopicNames = []string{strings.Repeat("x", 5<<20)} }, kerr.InvalidRequest},
+		"regex":     {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat("x", 9<<10)) }, kerr.InvalidRegularExpression},
+		"repeats":   {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat("x{1000}", 17)) }, kerr.InvalidRegularExpression},
+	} {
+		req := joinBeat("g", "a")
+		c.change(req)
+		if resp := w.beat(req); resp.ErrorCode != c.want.Code || len(w.groups.groups) > 0 {
+			t.Errorf("%s: %+v", name, resp)
+		}
+	}
+}
+
+// A malformed record is skipped during loading. Whichever one it is, the members must get all partitions again.
+func TestAGroupRecoversFromAnyMissingRecord(t *testing.T) {
+	whole := newFleet(t)
+	whole.end()
+	for _, missing := range whole.log {
+		m := newFleet(t)
+		m.log = slices.DeleteFunc(slices.Clone(whole.log), func(r machine.Stored) bool { return string(r.Key) == string(missing.Key) })
+		m.world.restart()
+		m.end()
+	}
+}
+
+func TestCountsFollowTheGroups(t *testing.T) {
+	w := newWorld(t)
+	var sum consumer.Counts
+	w.groups.limits.Consumer.Count = func(c consumer.Counts) {
+		sum = consumer.Counts{Groups: sum.Groups + c.Groups, Members: sum.Members + c.Members, Assignments: sum.Assignments + c.Assignments, Expired: sum.Expired + c.Expired}
+	}
+	w.beat(joinBeat("g", "a"))
+	w.wait(30 * time.Second)
+	w.beat(joinBeat("g", "b"))
+	w.wait(30 * time.Second)
+	if want := (consumer.Counts{Groups: 1, Members: 1, Assignments: 2, Expired: 1}); sum != want {
+		t.Fatalf("got %+v, want %+v", sum, want)
+	}
+	if w.groups.Release(); sum.Groups != 0 || sum.Members != 0 {
+		t.Fatalf("%+v is left after Release", sum)
+	}
+}
