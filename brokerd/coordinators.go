@@ -16,7 +16,7 @@ func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
 	groupLimits := b.cfg.Groups
 	groupLimits.TransactionTimeoutMax = b.cfg.Transactions.TimeoutMax
 	b.groups = group.New(group.Config{
-		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: groupLimits, CommitTimeout: b.cfg.CommitTimeout,
+		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: groupLimits, Static: b.cfg.Topics, CommitTimeout: b.cfg.CommitTimeout,
 		MemberBytesMax: budgets.Groups, NextConnection: nextConnection, Logger: b.logger.Named("group"),
 	})
 	peers := txn.Peers{

@@ -23,6 +23,9 @@ const (
 	// FeatureTransactionVersion makes clients raise the producer epoch with every transaction at level 2 (KIP-890). It
 	// follows [FeatureVersion] and is not stored.
 	FeatureTransactionVersion = "transaction.version"
+	// FeatureGroupVersion is 1 if consumers may use the group protocol of KIP-848. It follows [FeatureVersion] and is not
+	// stored.
+	FeatureGroupVersion = "group.version"
 )
 
 // KafkaVersionLevel is Kafka's number for 4.1-IV1, the release whose protocol Skiff speaks.
@@ -44,6 +47,7 @@ type derivedFeature struct {
 var derivedFeatures = []derivedFeature{
 	{Feature{Name: FeatureKafkaVersion, Min: KafkaVersionLevel, Max: KafkaVersionLevel}, Level1},
 	{Feature{Name: FeatureTransactionVersion, Min: 0, Max: 2}, Level3},
+	{Feature{Name: FeatureGroupVersion, Min: 0, Max: 1}, Level3},
 }
 
 // Derived returns the features that are not stored, because their levels follow from [FeatureVersion].

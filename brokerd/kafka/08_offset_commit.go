@@ -12,18 +12,21 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// OffsetCommit, key 8, versions 1 to 8: stores a consumer's offsets. It responds once the in-sync replicas have them.
+// OffsetCommit, key 8, versions 1 to 10: stores a consumer's offsets. It responds once the in-sync replicas have them.
 //
 // The retention time of versions 2 to 4 is honored, as in Kafka. Offsets are stored with the topic id, so a re-created
-// topic starts without any. Not supported: version 9 (KIP-848) and version 10 (topic ids).
+// topic starts without any. Members of a KIP-848 group need version 9.
 var offsetCommitAPI = api{
 	key:        8,
-	advertised: versions(1, 8),
-	served:     versions(1, 8),
+	advertised: versions(1, 10),
+	served:     versions(1, 10),
 	waits:      true,
 	guard:      guard{groups: authorizer.Read, topics: authorizer.Read},
 	handle:     handled((*Server).offsetCommit),
 }
+
+// offsetTopicIDVersion is the first version of OffsetCommit and OffsetFetch that has topic ids instead of names.
+const offsetTopicIDVersion = 10
 
 // offsetCommit passes only existing partitions to the coordinator. An offset for a future partition would make
 // consumers skip its first records.
@@ -32,9 +35,15 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 		return groupDenied(req), nil
 	}
 	img := s.config.Image()
-	known, unknown, denied := *req, *req, *req
-	known.Topics, unknown.Topics, denied.Topics = nil, nil, nil
+	known, unknown, unknownID, denied := *req, *req, *req, *req
+	known.Topics, unknown.Topics, unknownID.Topics, denied.Topics = nil, nil, nil, nil
 	for _, t := range req.Topics {
+		if req.Version >= offsetTopicIDVersion {
+			if t.Topic = topicName(img, t.TopicID); t.Topic == "" {
+				unknownID.Topics = append(unknownID.Topics, t)
+				continue
+			}
+		}
 		if !c.authorizeTopic(t.Topic) {
 			denied.Topics = append(denied.Topics, t)
 			continue
@@ -48,7 +57,7 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 		}
 	}
 	resp := newResponse[*kmsg.OffsetCommitResponse](req)
-	if len(known.Topics) > 0 || len(unknown.Topics)+len(denied.Topics) == 0 {
+	if len(known.Topics) > 0 || len(unknown.Topics)+len(unknownID.Topics)+len(denied.Topics) == 0 {
 		resp = s.authorizedGroupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetCommitResponse)
 	}
 	for _, t := range state.Refuse(&unknown, kerr.UnknownTopicOrPartition).(*kmsg.OffsetCommitResponse).Topics {
@@ -60,6 +69,7 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 		}
 	}
 	resp.Topics = append(resp.Topics, state.Refuse(&denied, kerr.TopicAuthorizationFailed).(*kmsg.OffsetCommitResponse).Topics...)
+	resp.Topics = append(resp.Topics, state.Refuse(&unknownID, kerr.UnknownTopicID).(*kmsg.OffsetCommitResponse).Topics...)
 	return resp, nil
 }
 

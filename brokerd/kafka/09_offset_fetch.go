@@ -11,22 +11,26 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// OffsetFetch, key 9, versions 1 to 8: returns committed offsets.
+// OffsetFetch, key 9, versions 1 to 10: returns committed offsets.
 //
 // A partition without one gets offset -1, and the client applies auto.offset.reset. With RequireStable, a partition
-// with pending offsets gets UNSTABLE_OFFSET_COMMIT. Not supported: version 9 (KIP-848) and version 10 (topic ids).
+// with pending offsets gets UNSTABLE_OFFSET_COMMIT. From version 9, a KIP-848 group checks the member epoch.
 var offsetFetchAPI = api{
 	key:        9,
-	advertised: versions(1, 8),
-	served:     versions(1, 8),
+	advertised: versions(1, 10),
+	served:     versions(1, 10),
 	guard:      guard{groups: authorizer.Describe, topics: authorizer.Describe},
 	handle:     handled((*Server).offsetFetch),
 }
 
-// severalGroupsVersion is the first version of OffsetFetch that asks for several groups (KIP-709).
-const severalGroupsVersion = 8
+const (
+	// severalGroupsVersion is the first version of OffsetFetch that asks for several groups (KIP-709).
+	severalGroupsVersion = 8
+	// memberEpochVersion is the first version of OffsetFetch that names the member (KIP-848).
+	memberEpochVersion = 9
+)
 
-// offsetFetch queries the coordinator for one group at a time. It converts older requests to the format of version 8.
+// offsetFetch queries the coordinator for one group at a time. It converts older requests to the format of version 9.
 func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) (kmsg.Response, error) {
 	if wantsAllOffsets(req) {
 		if err := c.chargeListing(ctx); err != nil {
@@ -41,18 +45,18 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 			if seen.skip(g.Group) {
 				continue
 			}
-			resp.Groups = append(resp.Groups, s.fetchOffsets(ctx, c, g, req.RequireStable))
+			resp.Groups = append(resp.Groups, s.fetchOffsets(ctx, c, req, g))
 		}
 		return resp, nil
 	}
-	asked := kmsg.OffsetFetchRequestGroup{Group: req.Group}
+	asked := kmsg.OffsetFetchRequestGroup{Group: req.Group, MemberEpoch: -1}
 	if req.Topics != nil || req.Version < 2 { // version 1 cannot request all topics
 		asked.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	}
 	for _, t := range req.Topics {
 		asked.Topics = append(asked.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	found := s.fetchOffsets(ctx, c, asked, req.RequireStable)
+	found := s.fetchOffsets(ctx, c, req, asked)
 	resp.ErrorCode = found.ErrorCode
 	resp.Topics = []kmsg.OffsetFetchResponseTopic{}
 	if found.ErrorCode != 0 && req.Version < 2 { // version 1 has no top-level error code
@@ -77,16 +81,24 @@ func wantsAllOffsets(req *kmsg.OffsetFetchRequest) bool {
 	return slices.ContainsFunc(req.Groups, func(g kmsg.OffsetFetchRequestGroup) bool { return g.Topics == nil })
 }
 
-func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
+// fetchOffsets fetches the offsets of one group of req.
+func (s *Server) fetchOffsets(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest, asked kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	if !c.authorizeGroup(asked.Group) {
 		return kmsg.OffsetFetchResponseGroup{Group: asked.Group, ErrorCode: kerr.GroupAuthorizationFailed.Code}
 	}
-	allowed, denied := asked, kmsg.OffsetFetchRequestGroup{}
+	allowed := asked
 	allowed.Topics = asked.Topics[:0:0] // stays nil, which requests all offsets, only if the client sent nil
+	var denied, unknown kmsg.OffsetFetchRequestGroup
 	img := s.config.Image()
 	var seen repeats[fsm.PartitionID]
 	for i := range asked.Topics {
 		t := &asked.Topics[i]
+		if req.Version >= offsetTopicIDVersion {
+			if t.Topic = topicName(img, t.TopicID); t.Topic == "" {
+				unknown.Topics = append(unknown.Topics, *t)
+				continue
+			}
+		}
 		if !c.authorizeTopic(t.Topic) {
 			denied.Topics = append(denied.Topics, *t)
 			continue
@@ -97,19 +109,31 @@ func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFet
 		})
 		allowed.Topics = append(allowed.Topics, *t)
 	}
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Version, req.RequireStable, req.Groups = severalGroupsVersion, stable, []kmsg.OffsetFetchRequestGroup{allowed}
-	found := s.authorizedGroupRequest(ctx, c, asked.Group, req).(*kmsg.OffsetFetchResponse).Groups[0]
-	if asked.Topics == nil { // all offsets were requested: omit those of deleted and hidden topics
-		found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
-			id := topicID(img, t.Topic)
-			return id == fsm.UUID{} || t.TopicID != fsm.UUID{} && t.TopicID != id || !c.rights.Visible(authorizer.Describe, authorizer.Topic(t.Topic))
-		})
+	one := kmsg.NewPtrOffsetFetchRequest()
+	one.Version, one.RequireStable, one.Groups = memberEpochVersion, req.RequireStable, []kmsg.OffsetFetchRequestGroup{allowed}
+	found := s.authorizedGroupRequest(ctx, c, asked.Group, one).(*kmsg.OffsetFetchResponse).Groups[0]
+	if asked.Topics == nil {
+		found.Topics = c.visibleOffsets(img, found.Topics)
 	}
 	if found.ErrorCode == 0 {
 		found.Topics = append(found.Topics, refusedOffsets(denied, kerr.TopicAuthorizationFailed.Code)...)
+		found.Topics = append(found.Topics, refusedOffsets(unknown, kerr.UnknownTopicID.Code)...)
 	}
 	return found
+}
+
+// visibleOffsets omits deleted and hidden topics from all offsets of a group. It adds the topic id to offsets that were
+// stored without one.
+func (c *call) visibleOffsets(img *fsm.Image, topics []kmsg.OffsetFetchResponseGroupTopic) []kmsg.OffsetFetchResponseGroupTopic {
+	visible := topics[:0]
+	for _, t := range topics {
+		id := topicID(img, t.Topic)
+		if !id.IsZero() && (t.TopicID == fsm.UUID{} || t.TopicID == id) && c.rights.Visible(authorizer.Describe, authorizer.Topic(t.Topic)) {
+			t.TopicID = id
+			visible = append(visible, t)
+		}
+	}
+	return visible
 }
 
 // refusedOffsets sets an error code on every requested partition.
@@ -117,7 +141,7 @@ func refusedOffsets(asked kmsg.OffsetFetchRequestGroup, code int16) []kmsg.Offse
 	var topics []kmsg.OffsetFetchResponseGroupTopic
 	for _, t := range asked.Topics {
 		out := kmsg.NewOffsetFetchResponseGroupTopic()
-		out.Topic = t.Topic
+		out.Topic, out.TopicID = t.Topic, t.TopicID
 		for _, number := range t.Partitions {
 			p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			p.Partition, p.Offset, p.Metadata, p.ErrorCode = number, -1, kmsg.StringPtr(""), code

@@ -72,7 +72,7 @@ func checkDocumented(t *testing.T, got []kmsg.ApiVersionsResponseApiKey) {
 // Clients start to use a protocol as soon as its API key is advertised.
 func TestNeverAdvertised(t *testing.T) {
 	for _, a := range allAPIs() {
-		if slices.Contains([]int16{68, 71, 72, 76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92}, a.key) {
+		if slices.Contains([]int16{71, 72, 76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92}, a.key) {
 			t.Errorf("%s is advertised", kmsg.NameForKey(a.key))
 		}
 		if req := kmsg.RequestForKey(a.key); req == nil || req.MaxVersion() < a.served.Max {

@@ -72,11 +72,20 @@ func keysTooLarge(group string, req kmsg.Request, items int) bool {
 // requiresGroupID reports whether Kafka rejects an empty group id for this request type.
 func requiresGroupID(req kmsg.Request) bool {
 	switch req.(type) {
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.HeartbeatRequest, *kmsg.LeaveGroupRequest, *kmsg.OffsetDeleteRequest, *state.TxnCommit:
+	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.HeartbeatRequest, *kmsg.LeaveGroupRequest, *kmsg.OffsetDeleteRequest,
+		*state.TxnCommit, *kmsg.ConsumerGroupDescribeRequest:
 		return true
 	default:
 		return false
 	}
+}
+
+// topicName returns the name of a topic, or "" if it does not exist.
+func topicName(img *fsm.Image, id fsm.UUID) string {
+	if t, ok := img.Topic(id); ok {
+		return t.Name()
+	}
+	return ""
 }
 
 // topicID returns the id of a topic, or zero if it does not exist.

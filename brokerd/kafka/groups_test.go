@@ -195,14 +195,18 @@ func TestOffsetsBelongToATopicID(t *testing.T) {
 		p.Partition, p.Offset = 1, offset
 		beyond.Partition, beyond.Offset = 2, offset
 		req.Topics = []kmsg.OffsetCommitRequestTopic{
-			{Topic: "foo", Partitions: []kmsg.OffsetCommitRequestTopicPartition{beyond, p}},
+			{Topic: "foo", TopicID: uuid(7), Partitions: []kmsg.OffsetCommitRequestTopicPartition{beyond, p}},
 			{Topic: "nosuch", Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}},
 		}
 		var resp *kmsg.OffsetCommitResponse
 		for resp == nil || resp.Topics[0].Partitions[0].ErrorCode == kerr.CoordinatorLoadInProgress.Code {
 			resp = ask[*kmsg.OffsetCommitResponse](t, ts, req, version)
 		}
-		if known, unknown := resp.Topics[0], resp.Topics[1]; known.Partitions[0].ErrorCode != 0 || unknown.Topic != "nosuch" || unknown.Partitions[0].ErrorCode != kerr.UnknownTopicOrPartition.Code ||
+		name, missing := "nosuch", kerr.UnknownTopicOrPartition
+		if version >= offsetTopicIDVersion {
+			name, missing = "", kerr.UnknownTopicID
+		}
+		if known, unknown := resp.Topics[0], resp.Topics[1]; known.Partitions[0].ErrorCode != 0 || unknown.Topic != name || unknown.Partitions[0].ErrorCode != missing.Code ||
 			len(known.Partitions) != 2 || known.Partitions[1].Partition != 2 || known.Partitions[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
 			t.Errorf("%+v", resp)
 		}
@@ -233,7 +237,7 @@ func checkOffsets(t *testing.T, ts *testServer, want int64) {
 			req.Group, req.Groups = "g", []kmsg.OffsetFetchRequestGroup{{Group: "g"}}
 			if !all {
 				req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: "foo", Partitions: []int32{1}}}
-				req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", Partitions: []int32{1}}}
+				req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", TopicID: topicID(ts.image(), "foo"), Partitions: []int32{1}}}
 			}
 			resp := ask[*kmsg.OffsetFetchResponse](t, ts, req, version)
 			got := int64(-1)

@@ -103,6 +103,8 @@ type Groups struct {
 	CommitTimeout time.Duration
 	// OffsetRetention is how long an empty group keeps its offsets. RetentionCheck is how often they are expired.
 	OffsetRetention, RetentionCheck time.Duration
+	// Consumer holds the settings of KIP-848 groups.
+	Consumer GroupProtocol
 	// These apply when __consumer_offsets is created. If TopicReplicas is 0, it gets one replica per broker, up to 3.
 	TopicPartitions, TopicReplicas, TopicSegmentBytes int32
 }
@@ -188,6 +190,7 @@ func (v *Values) groups() Groups {
 		RetentionCheck:        v.millis("offsets.retention.check.interval.ms"),
 		TopicPartitions:       v.int32("offsets.topic.num.partitions"),
 		TopicSegmentBytes:     v.int32("offsets.topic.segment.bytes"),
+		Consumer:              v.groupProtocol(),
 	}
 	if v.given("offsets.topic.replication.factor") {
 		g.TopicReplicas = v.int32("offsets.topic.replication.factor")

@@ -10,7 +10,7 @@ import (
 
 // unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
-	"config.providers.", "confluent.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
+	"config.providers.", "confluent.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
 	"principal.builder.", "remote.", "share.", "telemetry.", "zookeeper.",
 	"sasl.kerberos.", "sasl.login.", "sasl.oauthbearer.assertion.", "sasl.oauthbearer.client.", "sasl.oauthbearer.jwt.",
 }
@@ -32,8 +32,9 @@ var unusedKeys = []string{
 	"create.topic.policy.class.name", "delegation.token.master.key", "delete.records.purgatory.purge.interval.requests",
 	"early.start.listeners", "eligible.leader.replicas.enable", "errors.deadletterqueue.auto.create.topics.enable", "errors.deadletterqueue.topic.name.prefix", "fetch.purgatory.purge.interval.requests",
 	"follower.fetch.last.tiered.offset.enable", "host.name", "inter.broker.protocol.version",
-	"group.consumer.assignor.offload.enable", "group.consumer.assignors", "group.consumer.max.size", "group.consumer.migration.policy",
-	"group.consumer.regex.refresh.interval.ms",
+	"group.consumer.assignor.offload.enable", "group.consumer.regex.refresh.interval.ms",
+	"group.coordinator.append.linger.ms", "group.coordinator.background.threads", "group.coordinator.cached.buffer.max.bytes",
+	"group.coordinator.new.enable", "group.coordinator.threads",
 	"kafka.metrics.polling.interval.secs", "kafka.metrics.reporters",
 	"leader.imbalance.per.broker.percentage",
 	"log.cleaner.enable", "log.cleaner.hash.algorithm", "log.cleaner.io.buffer.load.factor",

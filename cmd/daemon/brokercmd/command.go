@@ -17,6 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
@@ -176,6 +177,10 @@ func groupLimits(g config.Groups) state.Limits {
 	return state.Limits{
 		SessionMin: g.SessionMin, SessionMax: g.SessionMax, InitialRebalanceDelay: g.InitialRebalanceDelay, MembersMax: int(g.MembersMax),
 		MetadataBytesMax: int(g.MetadataBytesMax), OffsetRetention: g.OffsetRetention, CleanupInterval: g.RetentionCheck,
+		Consumer: consumer.Config{
+			Disabled: !g.Consumer.Enabled, MembersMax: int(g.Consumer.MembersMax), Assignors: g.Consumer.Assignors,
+			NoUpgrade: !g.Consumer.Upgrade, NoDowngrade: !g.Consumer.Downgrade,
+		},
 	}
 }
 

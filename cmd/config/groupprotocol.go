@@ -1,0 +1,51 @@
+package config
+
+import (
+	"slices"
+	"strings"
+)
+
+// GroupProtocol holds the settings of KIP-848 groups, except for the timeouts, which a group can override.
+type GroupProtocol struct {
+	// Enabled is set if clients may use group.protocol=consumer.
+	Enabled bool
+	// MembersMax is the maximum size of a group.
+	MembersMax int32
+	// Assignors lists the assignors that members may choose. The first is the default.
+	Assignors []string
+	// Upgrade and Downgrade allow the conversion of a group that has members, from classic and back.
+	Upgrade, Downgrade bool
+}
+
+// assignorNames maps the values of group.consumer.assignors to assignors. Kafka also accepts the names of its classes.
+var assignorNames = map[string]string{
+	"uniform": "uniform", "org.apache.kafka.coordinator.group.assignor.UniformAssignor": "uniform",
+	"range": "range", "org.apache.kafka.coordinator.group.assignor.RangeAssignor": "range",
+}
+
+var (
+	assignorList   = listOf("a list of uniform and range; Skiff cannot load Java classes", func(name string) bool { return assignorNames[name] != "" })
+	groupProtocols = listOf("a list of classic, consumer, share and streams", oneOf("classic", "consumer", "share", "streams").ok)
+)
+
+// listOf accepts a list that has at least one item, and only items that pass ok.
+func listOf(want string, ok func(item string) bool) kind {
+	return kind{want: want, ok: func(s string) bool {
+		list := splitList(s)
+		return len(list) > 0 && !slices.ContainsFunc(list, func(item string) bool { return !ok(item) })
+	}}
+}
+
+func (v *Values) groupProtocol() GroupProtocol {
+	policy := v.word("group.consumer.migration.policy")
+	p := GroupProtocol{
+		Enabled:    slices.ContainsFunc(v.list("group.coordinator.rebalance.protocols"), func(name string) bool { return strings.EqualFold(name, "consumer") }),
+		MembersMax: v.int32("group.consumer.max.size"),
+		Upgrade:    policy == "bidirectional" || policy == "upgrade",
+		Downgrade:  policy == "bidirectional" || policy == "downgrade",
+	}
+	for _, name := range v.list("group.consumer.assignors") {
+		p.Assignors = append(p.Assignors, assignorNames[name])
+	}
+	return p
+}
