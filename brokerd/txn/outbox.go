@@ -168,7 +168,7 @@ func (o *outbox[Q, A]) next(r *route[Q, A], used *wire.Conn) (batch []*entry[Q, 
 	if len(batch) == 0 {
 		r.senders--
 	} else if last := len(r.idle) - 1; last >= 0 {
-		conn, r.idle = r.idle[last], slices.Delete(r.idle, last, last+1)
+		conn, r.idle = r.idle[last], r.idle[:last]
 	}
 	return batch, conn
 }
