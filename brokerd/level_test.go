@@ -23,6 +23,9 @@ func TestRaisedLevelChangesTheFileVersionAndKeepsTheBootMark(t *testing.T) {
 		if version, _, err := disk.ReadSealed(filepath.Join(dir, metaFile), metaMagic, metaBytesMax); version != wantVersion {
 			t.Errorf("file version %d, want %d: %v", version, wantVersion, err)
 		}
+		if stored := ds.level() == fsm.Level2; stored != (wantVersion == metaFormat) {
+			t.Errorf("file version %d has level %d", wantVersion, ds.level())
+		}
 		if since, err := ds.checkBootMarks("boot"); since != 0 {
 			t.Errorf("intact since broker epoch %d, want 0: %v", since, err)
 		}

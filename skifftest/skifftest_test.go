@@ -2,6 +2,7 @@ package skifftest_test
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"testing"
@@ -38,7 +39,7 @@ func produce(t *testing.T, servers []string, value string) {
 
 func expect(t *testing.T, servers []string, want ...string) {
 	t.Helper()
-	ctx, client := connect(t, servers, kgo.ConsumeTopics(topic), kgo.ConsumerGroup("readers"))
+	ctx, client := connect(t, servers, kgo.ConsumeTopics(topic), kgo.ConsumerGroup("readers"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	var got []string
 	for len(got) < len(want) && ctx.Err() == nil {
 		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
@@ -73,7 +74,14 @@ func TestClusterServesClientsAndIsRemoved(t *testing.T) {
 	t.Run("test", func(t *testing.T) {
 		servers = skifftest.Start(t).BootstrapServers()
 		produce(t, servers, "first")
-		expect(t, servers, "first")
+		for _, value := range []string{"aborted", "committed"} {
+			ctx, client := connect(t, servers, kgo.TransactionalID("tx"))
+			err := errors.Join(client.BeginTransaction(), client.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr(), client.EndTransaction(ctx, value == "committed"))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		expect(t, servers, "first", "committed")
 	})
 	for _, server := range servers {
 		if conn, err := net.Dial("tcp", server); err == nil {

@@ -26,6 +26,8 @@ type txnCluster struct {
 	t *testing.T
 	// lost is the key of the requests between brokers that the network discards, or 0.
 	lost atomic.Int32
+	// dials counts the connections between brokers.
+	dials atomic.Int32
 }
 
 func newTxnCluster(t *testing.T, brokers int, change func(*brokerd.Config)) *txnCluster {
@@ -37,6 +39,7 @@ func newTxnCluster(t *testing.T, brokers int, change func(*brokerd.Config)) *txn
 		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dial(ctx, address)
 			if err == nil && address[0] == 'b' {
+				c.dials.Add(1)
 				conn = lossyConn{conn, &c.lost}
 			}
 			return conn, err

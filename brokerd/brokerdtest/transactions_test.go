@@ -40,11 +40,10 @@ func TestAClientCopiesATopicExactlyOnce(t *testing.T) {
 		if !tv2 {
 			versions = kversion.V3_7_0()
 		}
-		opts := c.Client(
+		session, err := kgo.NewGroupTransactSession(append(c.Client().Opts(),
 			kgo.MaxVersions(versions), kgo.TransactionalID("copier"), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("in"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
-		)
-		session, err := kgo.NewGroupTransactSession(opts.Opts()...)
-		if opts.Close(); err != nil {
+		)...)
+		if err != nil {
 			t.Fatal(err)
 		}
 		defer session.Close()

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,21 +39,20 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, c *call, req *kmsg.AddP
 	if c.authorizeTransaction(req.TransactionalID) != "" {
 		return transactionDenied(req), nil
 	}
-	denied := func(t kmsg.AddPartitionsToTxnRequestTopic) bool {
-		return isInternalTopic(t.Topic) || !c.authorizeTopic(t.Topic)
-	}
-	if !slices.ContainsFunc(req.Topics, denied) {
-		return s.transactionRequest(ctx, c, req.TransactionalID, req)
-	}
-	find, resp := c.finder(), state.Refuse(req, kerr.OperationNotAttempted).(*kmsg.AddPartitionsToTxnResponse)
+	find, resp, refused := c.finder(), state.Refuse(req, kerr.OperationNotAttempted).(*kmsg.AddPartitionsToTxnResponse), false
 	for _, t := range resp.Topics {
-		for i := range t.Partitions {
-			if p := &t.Partitions[i]; isInternalTopic(t.Topic) {
-				p.ErrorCode = kerr.TopicAuthorizationFailed.Code
-			} else if _, code := find.byName(t.Topic, p.Partition); code != 0 {
-				p.ErrorCode = code
+		for i, p := range t.Partitions {
+			_, code := find.byName(t.Topic, p.Partition)
+			if isInternalTopic(t.Topic) {
+				code = kerr.TopicAuthorizationFailed.Code
+			}
+			if code != 0 {
+				t.Partitions[i].ErrorCode, refused = code, true
 			}
 		}
 	}
-	return resp, nil
+	if refused {
+		return resp, nil
+	}
+	return s.transactionRequest(ctx, c, req.TransactionalID, req)
 }

@@ -46,7 +46,7 @@ func rackOf(b *fsm.Broker) *string {
 
 // isInternalTopic reports whether a topic is internal, like __consumer_offsets.
 func isInternalTopic(name string) bool {
-	return name == "__consumer_offsets" || name == "__transaction_state"
+	return name == fsm.OffsetsTopic || name == fsm.TransactionsTopic
 }
 
 // notNil replaces a nil list with an empty one, because nil would be encoded as null.

@@ -2,8 +2,8 @@ package kafka
 
 import "fmt"
 
-// protectedConnectionsMin is the minimum number of connections guaranteed to Config.ProtectedListener. Each
-// following broker needs one. Kafka exempts the listener completely, but clients may be able to reach it too (I20).
+// protectedConnectionsMin is the minimum number of connections guaranteed to Config.ProtectedListener. Another
+// broker needs one to follow, and more for transactions. Kafka exempts the listener completely, but clients may be able to reach it too (I20).
 const protectedConnectionsMin = 64
 
 // addConn registers c. It fails during shutdown or at a connection limit.

@@ -52,7 +52,11 @@ func (c *conn) beginUsage(req request, size int) error {
 	if key == kmsg.Fetch {
 		u.byteRate = img.ClientQuota(user, clientID, fsm.ConsumerByteRate)
 	}
-	if u.timeShare.Value == 0 && u.byteRate.Key != fsm.ProducerByteRate || c.isFollower(req.header) || c.isTransactionPeer(req.header) {
+	if u.timeShare.Value == 0 && u.byteRate.Key != fsm.ProducerByteRate || c.isFollower(req.header) {
+		return nil
+	}
+	if c.isTransactionPeer(req.header) {
+		c.usage = quotaUsage{}
 		return nil
 	}
 	return c.awaitQuotas(key, size)

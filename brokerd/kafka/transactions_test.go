@@ -2,9 +2,15 @@ package kafka
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -12,6 +18,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/txn"
 	"github.com/skiffmq/skiff/brokerd/txn/state"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // addTransactions gives a test server a coordinator whose markers succeed at once. Package brokerdtest has the tests with
@@ -35,4 +42,84 @@ func (f *fakeReplicas) BeginVerification(fsm.PartitionID, partlog.TxnWrite) (par
 
 func (f *fakeReplicas) AppendMarker(id fsm.PartitionID, _ recordbatch.Marker, _ replica.MarkerOptions) (replica.Appended, error) {
 	return replica.Appended{ID: id}, f.appendErr
+}
+
+// transactionalProduce returns a request with one transactional batch for partition 0.
+func transactionalProduce(t *testing.T, topic string, producerID int64) *kmsg.ProduceRequest {
+	t.Helper()
+	req := produceTo(topic, 0, -1, batchOf(t, recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: producerID}}, "a"))
+	req.TransactionID = kmsg.StringPtr("tx")
+	return req
+}
+
+func withStoredLevel3(c *Config) { c.StoredLevel = func() int32 { return fsm.Level3 } }
+
+func TestTransactionsNeedTheirLevel(t *testing.T) {
+	upgraded, restored := newTestServer(t, nil), newTestServer(t, withStoredLevel3)
+	upgraded.setImage(withLevel(t, upgraded.image(), fsm.FeatureVersion, fsm.Level2))
+	refused := ask[*kmsg.ProduceResponse](t, upgraded, transactionalProduce(t, "foo", 1), 12).Topics[0].Partitions[0]
+	found := ask[*kmsg.FindCoordinatorResponse](t, upgraded, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKey: "tx"}, 3)
+	for _, text := range []string{*refused.ErrorMessage, *found.ErrorMessage, strings.Join(upgraded.logged.all(), "")} {
+		if !strings.Contains(text, "skiff feature upgrade skiff.version=3") {
+			t.Errorf("%q does not name the command", text)
+		}
+	}
+	if want := kerr.TransactionalIDAuthorizationFailed.Code; refused.ErrorCode != want || found.ErrorCode != want {
+		t.Errorf("Produce got %d and FindCoordinator %d, want %d", refused.ErrorCode, found.ErrorCode, want)
+	}
+	upgraded.setImage(withLevel(t, upgraded.image(), fsm.FeatureVersion, fsm.Level3))
+	for name, ts := range map[string]*testServer{"an upgrade": upgraded, "a restore of a lower level": restored} {
+		if got := ask[*kmsg.ProduceResponse](t, ts, transactionalProduce(t, "foo", 1), 12).Topics[0].Partitions[0]; got.ErrorCode != 0 {
+			t.Errorf("after %s: %+v", name, got)
+		}
+	}
+}
+
+func TestProduceRefusesInvalidTransactions(t *testing.T) {
+	twoProducers := transactionalProduce(t, "foo", 1)
+	twoProducers.Topics = append(twoProducers.Topics, transactionalProduce(t, "foo", 2).Topics...)
+	plain := batchOf(t, recordbatch.BuildOptions{}, "a")
+	for name, test := range map[string]struct {
+		req  *kmsg.ProduceRequest
+		want error
+	}{
+		"two producers":                 {twoProducers, kerr.InvalidProducerIDMapping},
+		"no producer id":                {transactionalProduce(t, "foo", -1), kerr.InvalidRecord},
+		"offsets":                       {produceTo(fsm.OffsetsTopic, 0, 1, plain), nil},
+		"offsets in a transaction":      {transactionalProduce(t, fsm.OffsetsTopic, 1), kerr.InvalidTopicException},
+		"the state of the coordinators": {produceTo(fsm.TransactionsTopic, 0, 1, plain), kerr.InvalidTopicException},
+	} {
+		ts := newTestServer(t, withStoredLevel3)
+		elsewhere := testPartition{replicas: []int32{2}, isr: []int32{2}, leader: 2}
+		ts.setImage(withTopic(t, withTopic(t, ts.image(), fsm.OffsetsTopic, 8, elsewhere), fsm.TransactionsTopic, 9, elsewhere))
+		test.req.SetVersion(12)
+		resp, err := wire.NewConn(ts.pipe("PLAINTEXT"), wire.Options{ClientID: adminClientID}).Request(t.Context(), test.req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := kerr.ErrorForCode(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode); got != test.want { //nolint:errorlint // not wrapped
+			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
+	}
+}
+
+// Producers wait for the verifications and markers of brokers, so a default quota must not delay those.
+func TestRequestsBetweenBrokersHaveNoQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, func(c *Config) { c.FollowerListeners = []string{"INSIDE"} })
+		ts.setQuota(t, eachClientID, fsm.RequestPercentage, 1)
+		for _, req := range []kmsg.Request{&kmsg.WriteTxnMarkersRequest{Version: 2}, &kmsg.AddPartitionsToTxnRequest{Version: 5}} {
+			for listener, delayed := range map[string]bool{"INSIDE": false, "PLAINTEXT": true} {
+				ts.quotas.record(ts.image().ClientQuota("ANONYMOUS", "busy", fsm.RequestPercentage), 15, timeDebtMax)
+				conn, begun := wire.NewConn(ts.pipe(listener), wire.Options{ClientID: "busy"}), time.Now()
+				_, first := conn.Request(t.Context(), req)
+				_, second := conn.Request(t.Context(), req) // waits for the pause after the first
+				if err := errors.Join(first, second); err != nil || time.Since(begun) > 0 != delayed {
+					t.Errorf("%T on %s took %s: %v", req, listener, time.Since(begun), err)
+				}
+				_ = conn.Close()
+				time.Sleep(time.Minute)
+			}
+		}
+	})
 }

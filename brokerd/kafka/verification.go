@@ -35,7 +35,9 @@ func (c *call) checkTransaction(req *kmsg.ProduceRequest, partitions []*produced
 		case req.TransactionID == nil:
 			return kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional id"
 		default:
-			if refusal := c.authorizeTransaction(*req.TransactionID); refusal != "" {
+			if refusal := c.authorizeTransaction(*req.TransactionID); refusal == notAuthorized {
+				return kerr.TransactionalIDAuthorizationFailed.Code, "" // as in Kafka
+			} else if refusal != "" {
 				return kerr.TransactionalIDAuthorizationFailed.Code, refusal
 			}
 			first = p

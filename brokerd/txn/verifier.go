@@ -180,23 +180,35 @@ func (v *Verifier) serveOne(ctx context.Context, img *fsm.Image, req *verifyRequ
 			q.Partitions = append(q.Partitions, fsm.PartitionID{Topic: id, Partition: p})
 		}
 	}
+	unknown := func(id fsm.PartitionID) bool {
+		_, ok := img.Partition(id)
+		return !ok
+	}
+	if slices.ContainsFunc(q.Partitions, unknown) {
+		return encodeVerdict(req, 0, func(i int) *kerr.Error {
+			if unknown(q.Partitions[i]) {
+				return kerr.UnknownTopicOrPartition
+			}
+			return kerr.OperationNotAttempted
+		})
+	}
 	verdict := v.local(ctx, q)
 	if verdict.Refusal == kerr.CoordinatorNotAvailable && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		verdict.Refusal = kerr.RequestTimedOut
 	}
-	return encodeVerdict(req, q, verdict)
+	return encodeVerdict(req, verdict.CoordinatorEpoch, func(i int) *kerr.Error { return verdict.Of(q.Partitions[i]) })
 }
 
-// encodeVerdict returns the response to req, which was decoded as q.
-func encodeVerdict(req *verifyRequest, q state.Verification, verdict state.Verdict) verifyResponse {
+// encodeVerdict returns the response to req. refusalOf returns the result of the request's i-th partition.
+func encodeVerdict(req *verifyRequest, coordinatorEpoch int32, refusalOf func(i int) *kerr.Error) verifyResponse {
 	resp := verifyResponse{TransactionalID: req.TransactionalID}
-	setNumber(&resp.UnknownTags, tagCoordinatorEpoch, int64(verdict.CoordinatorEpoch))
+	setNumber(&resp.UnknownTags, tagCoordinatorEpoch, int64(coordinatorEpoch))
 	n := 0
 	for _, t := range req.Topics {
 		out := kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			result := kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: p}
-			if refusal := verdict.Of(q.Partitions[n]); refusal != nil {
+			if refusal := refusalOf(n); refusal != nil {
 				result.ErrorCode = refusal.Code
 			}
 			out.Partitions, n = append(out.Partitions, result), n+1
