@@ -1,11 +1,9 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"strings"
 	"time"
@@ -15,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	groups "github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -83,31 +80,6 @@ func (a *Admin) ReadCurrent(ctx context.Context, read func() error) error {
 	return err
 }
 
-// DescribeGroups describes groups, and reports missing ones as GROUP_ID_NOT_FOUND. If __consumer_offsets does not
-// exist, it skips the request, because FindCoordinator would create that topic.
-func (a *Admin) DescribeGroups(ctx context.Context, names ...string) (kadm.DescribedGroups, error) {
-	described := kadm.DescribedGroups{}
-	there, err := a.hasTopic(ctx, groups.OffsetsTopic)
-	if errors.Is(err, kerr.TopicAuthorizationFailed) { // the rights on the group are enough, as for Kafka's tool
-		there, err = true, nil
-	}
-	if there && err == nil {
-		err = a.RetryDial(ctx, func() error {
-			described, err = a.Client.DescribeGroups(ctx, names...)
-			return err
-		})
-	}
-	if err != nil {
-		return described, err
-	}
-	for _, name := range names {
-		if g, ok := described[name]; !ok || g.State == "Dead" {
-			described[name] = kadm.DescribedGroup{Group: name, Err: cmp.Or[error](g.Err, kerr.GroupIDNotFound)}
-		}
-	}
-	return described, nil
-}
-
 // hasTopic reports whether a topic exists. Before it returns false, it lets lagging brokers catch up.
 func (a *Admin) hasTopic(ctx context.Context, name string) (bool, error) {
 	topics, err := a.ListTopicsWithInternal(ctx, name)
@@ -135,29 +107,6 @@ func (a *Admin) RetryDial(ctx context.Context, send func() error) error {
 		}
 		a.use(cl, true)
 	}
-}
-
-// lags returns the members, offsets and lag of the groups.
-func (a *Admin) lags(ctx context.Context, names []string) (kadm.DescribedGroupLags, error) {
-	described, err := a.DescribeGroups(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	lags := kadm.DescribedGroupLags{}
-	var there []string
-	for _, g := range described.Sorted() {
-		if g.Err != nil {
-			lags[g.Group] = kadm.DescribedGroupLag{Group: g.Group, DescribeErr: g.Err}
-			continue
-		}
-		there = append(there, g.Group)
-	}
-	if len(there) == 0 {
-		return lags, nil // kadm treats an empty list as "all groups"
-	}
-	found, err := a.Lag(ctx, there...)
-	maps.Copy(lags, found)
-	return lags, err
 }
 
 // metadataOffsets shows how far the controller and the brokers have applied the metadata.

@@ -14,10 +14,10 @@ func TestUnknownEndsAndLagsAreNil(t *testing.T) {
 			Topic: "orders", Partition: p, Commit: kadm.Offset{At: 3}, End: kadm.ListedOffset{Offset: end, Err: err}, Lag: left, Err: err,
 		}
 	}
-	g := describeGroup("readers", kadm.DescribedGroupLag{Lag: kadm.GroupLag{"orders": {
+	o := Group{}.offsetsOf(kadm.GroupLag{"orders": {
 		0: lag(0, nil, 5, 2), 1: lag(1, kerr.LeaderNotAvailable, 0, -1),
-	}}})
-	if o := g.Offsets; len(o) != 2 || *o[0].End != 5 || *o[0].Lag != 2 || *o[1].Committed != 3 || o[1].End != nil || o[1].Lag != nil {
+	}})
+	if len(o) != 2 || *o[0].End != 5 || *o[0].Lag != 2 || *o[1].Committed != 3 || o[1].End != nil || o[1].Lag != nil {
 		t.Errorf("got %+v", o)
 	}
 }

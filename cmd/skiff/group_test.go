@@ -73,11 +73,43 @@ func groups(k tool) {
 	const compacted = "warning: topic read becomes compacted: only the newest record of each key is kept"
 	k.warns(compacted, "config", "set", "topic", "read", "cleanup.policy=compact")
 	groupConfigs(k)
+	consumerGroup(k)
 	var gone []string
 	k.runJSON(&gone, "group", "delete", "readers")
 	if k.runJSON(&list, "group", "list"); len(gone) != 1 || len(list) != 0 {
 		k.t.Errorf("deleted %v, left %+v", gone, list)
 	}
+}
+
+// consumerGroup describes, resets and deletes a group of KIP-848.
+func consumerGroup(k tool) {
+	k.t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(k.c.BootstrapServers()...), kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer(),
+		kgo.ConsumeTopics("read"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	defer client.Close()
+	if err := client.CommitRecords(k.t.Context(), client.PollRecords(k.t.Context(), 1).Records()...); err != nil {
+		k.t.Fatal(err)
+	}
+	member, epoch := client.GroupMetadata()
+	shows := func(want string, args ...string) {
+		k.t.Helper()
+		if out, err := k.c.Skiff(append([]string{"group"}, args...)...); err != nil || !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+			k.t.Errorf("%q: want %q, got %v\n%s", args, want, err, out)
+		}
+	}
+	shows("modern consumer Stable", "list")
+	shows("readers classic Empty", "describe", "readers", "--members")
+	shows("modern Stable read 0 1 10 9 "+member, "describe", "modern")
+	shows(fmt.Sprintf("modern consumer Stable uniform %[1]d %s consumer %[1]d read:0 read:0", epoch, member), "describe", "modern", "--members")
+	k.fails("1", "NON_EMPTY_GROUP", "group", "reset", "modern", "--to-latest")
+	k.fails("1", "NON_EMPTY_GROUP", "group", "delete", "modern")
+	client.LeaveGroup()
+	shows("read 0 1 10", "reset", "modern", "--to-latest")
+	shows("modern Empty read 0 10 10 0", "describe", "modern")
+	shows("modern", "delete", "modern")
 }
 
 func groupConfigs(k tool) {

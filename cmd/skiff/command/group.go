@@ -22,8 +22,7 @@ const emptyGroup = "Empty"
 
 // checkEmpty returns an error unless the group exists and has no members.
 func checkEmpty(ctx context.Context, admin *inspect.Admin, name string) error {
-	described, err := admin.DescribeGroups(ctx, name)
-	g := described[name]
+	g, err := admin.DescribeGroup(ctx, name)
 	switch {
 	case err != nil || g.Err != nil:
 		return firstError(err, g.Err)

@@ -10,9 +10,10 @@ import (
 )
 
 func (f *finder) groupDescribe() *cobra.Command {
-	return &cobra.Command{
+	members := false
+	cmd := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show a group's members, their partitions, committed offsets and lag", Args: atLeastOneArg,
-		Example: "  skiff group describe readers",
+		Example: "  skiff group describe readers\n  skiff group describe readers --members",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
@@ -22,22 +23,28 @@ func (f *finder) groupDescribe() *cobra.Command {
 			}
 			var failed failures
 			list := []inspect.Group{}
-			table := output.Rows{Head: []string{"group", "state", "topic", "partition", "committed", "end", "lag", "member", "host"}}
+			table, add := output.Rows{Head: []string{"group", "state", "topic", "partition", "committed", "end", "lag", "member", "host"}}, addGroup
+			if members {
+				table.Head = []string{"group", "type", "state", "assignor", "group epoch", "member", "member type", "member epoch", "assignment", "target"}
+				add = addMembers
+			}
 			for _, g := range groups {
 				if g.Err != nil {
 					failed.add(g.Group, g.Err, "")
 					continue
 				}
 				list = append(list, g)
-				addGroup(&table, g)
+				add(&table, g)
 			}
 			return failed.report(cmd.OutOrStdout(), f.format, list, table)
 		},
 	}
+	cmd.Flags().BoolVar(&members, "members", false, "show a row for each member, with its epoch and its current and target assignment")
+	return cmd
 }
 
-// offsetText formats an offset, and nil as "-".
-func offsetText(offset *int64) string {
+// offsetText formats an offset or an epoch, and nil as "-".
+func offsetText[T int32 | int64](offset *T) string {
 	if offset == nil {
 		return "-"
 	}
@@ -65,5 +72,15 @@ func addGroup(table *output.Rows, g inspect.Group) {
 	}
 	if len(g.Members)+len(g.Offsets) == 0 {
 		table.Add(g.Group, g.State, "-", "-", "-", "-", "-", "-", "-")
+	}
+}
+
+// addMembers adds a row for each member.
+func addMembers(table *output.Rows, g inspect.Group) {
+	for _, m := range g.Members {
+		table.Add(g.Group, g.Type, g.State, g.Protocol, offsetText(g.Epoch), m.ID, m.Type, offsetText(m.Epoch), m.Assignment, m.Target)
+	}
+	if len(g.Members) == 0 {
+		table.Add(g.Group, g.Type, g.State, g.Protocol, offsetText(g.Epoch), "", "", "", "", "")
 	}
 }

@@ -19,9 +19,9 @@ func (f *finder) groupList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			table := output.Rows{Head: []string{"group", "state", "protocol type", "coordinator"}}
+			table := output.Rows{Head: []string{"group", "type", "state", "protocol type", "coordinator"}}
 			for _, g := range list {
-				table.Add(g.Group, g.State, cmp.Or(g.ProtocolType, "-"), g.Coordinator)
+				table.Add(g.Group, g.Type, g.State, cmp.Or(g.ProtocolType, "-"), g.Coordinator)
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},
