@@ -67,14 +67,17 @@ func (s *Transactions) serveAdditions(e *entry) {
 			continue
 		}
 		w := e.pop()
-		if st.phase == ongoing && !slices.ContainsFunc(w.partitions, func(p partition) bool { return !st.has(p) }) {
+		// A client's addition is always written. On a coordinator that has been replaced, the open transaction can be an
+		// earlier one that is decided. A TV1 producer would then append before that one's marker, and the write fails there.
+		_, fromBroker := w.call.Request.(*VerifyRequest)
+		if fromBroker && st.phase == ongoing && !slices.ContainsFunc(w.partitions, func(p partition) bool { return !st.has(p) }) {
 			s.reply(w.call, s.success(w.call.Request, st.current()))
 			continue
 		}
 		switch all := union(next.partitions, w.partitions); {
 		case recordBytes(e.id, all) > recordBytesMax:
 			s.refuse(w.call, kerr.TransactionAbortable)
-		case !s.cfg.Budget.Allows(Work, busyBytes+partitionBytes*(len(all)-len(st.partitions))):
+		case len(all) > len(st.partitions) && !s.cfg.Budget.Allows(Work, busyBytes+partitionBytes*(len(all)-len(st.partitions))):
 			s.refuse(w.call, kerr.CoordinatorNotAvailable)
 		default:
 			next.partitions = all
