@@ -41,7 +41,7 @@ var simulatedMoves = []string{
 
 // configEdits disable checks of configs, and their effect on elections.
 var configEdits = []Edit{
-	unless(configFile, "if err := check(key, value); %s {", "err != nil", "bad values are refused"),
+	unless(configFile, "if err := topicconfig.SchemaOf(resource).Validate(key, value); %s {", "err != nil", "bad values are refused"),
 	unless(configFile, "now[topicconfig.MinInSyncReplicas]; %s {", "had && !has", "the cluster keeps its min ISR while leaders depend on it"),
 	unless(configFile, "key == topicconfig.MinInSyncReplicas && %s {\n\t\t\tc.records", "c.img.FeatureLevel(fsm.FeatureELR) > 0", "changing min ISR clears the ELR"),
 	unless(eligibleFile, "!slices.Contains(c.isr, id) && %s {", "!c.lost.affects(id)", "a restart without a clean stop ends eligibility"),
