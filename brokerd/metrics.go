@@ -73,7 +73,7 @@ var metrics = []metric{
 	gauge("skiff_broker_consumer_group_members", "Members of the KIP-848 groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.Consumers.Members) }),
 	counter("skiff_broker_consumer_group_assignments_total", "Target assignments computed for KIP-848 groups. Each one is a rebalance.", func(s Status) int64 { return s.Groups.Consumers.Assignments }),
 	counter("skiff_broker_consumer_group_members_expired_total", "Members removed from KIP-848 groups because they missed the session timeout or the rebalance timeout.", func(s Status) int64 { return s.Groups.Consumers.Expired }),
-	gauge("skiff_broker_group_member_bytes", "Memory used by the members of the groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.MemberBytes) }),
+	gauge("skiff_broker_group_member_bytes", "Memory used by the members and the pending offsets of the groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.MemberBytes) }),
 	gauge("skiff_broker_group_partitions_loading", "Partitions of __consumer_offsets that this broker is still loading.", func(s Status) float64 { return float64(s.Groups.Loading) }),
 	gauge("skiff_broker_transactional_ids", "Transactional ids that this broker coordinates.", func(s Status) float64 { return float64(s.Transactions.IDs) }),
 	gauge("skiff_broker_transactional_ids_blocked", "Transactional ids that this broker refuses to serve, because their last record is malformed.", func(s Status) float64 { return float64(len(s.Transactions.Blocked)) }),

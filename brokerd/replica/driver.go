@@ -113,6 +113,11 @@ func (d *PartitionDriver) ReadCommitted(f FetchPartition) FetchResult {
 	return res
 }
 
+// ListOffset is Manager.ListOffset for this partition.
+func (d *PartitionDriver) ListOffset(q ListOffsetQuery) (ListOffsetResult, error) {
+	return d.p.listOffset(q)
+}
+
 // Position returns the follower's next fetch position in a leader epoch. It fails while a durable partition waits for
 // Flush.
 func (d *PartitionDriver) Position(leaderEpoch int32) (FetchPartition, error) {

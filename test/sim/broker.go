@@ -62,6 +62,8 @@ type broker struct {
 	unheard int
 	// reported identifies the last inventory that the controller accepted.
 	reported string
+	// connections is the number of the last connection of a client.
+	connections uint64
 }
 
 // disk is the directory of one replica, with the checker's copy of its records.

@@ -270,6 +270,9 @@ func (c *checker) partition(h *hosted) {
 	if t == nil || t.excused {
 		return
 	}
+	if c.s.txns != nil {
+		c.s.txns.follow(h, st)
+	}
 	if h.highEpoch == st.LeaderEpoch && st.High < h.high && st.Leader {
 		c.s.fail(12, "%s: high watermark fell from %d to %d in leader epoch %d", h, h.high, st.High, st.LeaderEpoch)
 		return

@@ -93,6 +93,12 @@ func (f *topicCreator) loop() {
 		req := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{
 			Name: f.topic, NumPartitions: int32(1 + s.rnd.IntN(3)), ReplicationFactor: []int32{1, 2, 3, 3, 3}[s.rnd.IntN(5)],
 		}}}
+		if topic := req.GetTopics()[0]; s.opt.Transactions {
+			topic.ReplicationFactor = 3
+			if isInternal(f.topic) {
+				topic.NumPartitions = internalPartitions
+			}
+		}
 		op := active.NewOp(controller.CreateTopics, req, &metadatav1.Cause{Principal: f.name}, s.uuid())
 		s.net.send(&f.proc, &n.proc, func() { n.submit(op, time.Second, func(active.Outcome) {}) })
 		f.loop()

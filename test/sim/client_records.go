@@ -154,32 +154,48 @@ func (b *broker) produce(p *sending, answer func(base int64, err error)) {
 		answer(0, replica.ErrUnknownPartition)
 		return
 	}
-	records := make([]recordbatch.Record, len(p.values))
-	for i, v := range p.values {
-		records[i] = recordbatch.Record{TimestampMs: b.s.agenda.now / int64(time.Millisecond), Value: binary.BigEndian.AppendUint64(nil, v)}
-	}
-	batch, err := recordbatch.Build(records, recordbatch.BuildOptions{Producer: &p.producer})
-	if err != nil {
-		b.s.fail(0, "a batch cannot be built: %v", err)
-		return
-	}
-	a, err := h.solo.Append(batch, replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: -1})
+	a, err := h.solo.Append(b.build(p.values, recordbatch.BuildOptions{Producer: &p.producer}), replica.AppendOptions{Acks: replica.AcksAll, LeaderEpoch: -1})
 	if err != nil {
 		answer(0, err)
 		return
 	}
-	b.s.check.appended(h, a)
-	w := &write{appended: a, values: p.values}
-	w.answer = func(err error) {
-		if err == nil {
-			b.s.check.acknowledged(h, w)
-		}
-		answer(a.BaseOffset, err)
-	}
-	h.writes = append(h.writes, w)
+	w := h.await(a, func(err error) { answer(a.BaseOffset, err) })
+	w.values = p.values
 	b.s.agenda.after(produceTimeout, &b.proc, func() { w.finish(replica.ErrRequestTimedOut) })
 	b.s.plant.ackEarly(w)
 	h.changed()
+}
+
+// build returns a record batch with these values.
+func (b *broker) build(values []uint64, o recordbatch.BuildOptions) []byte {
+	records := make([]recordbatch.Record, len(values))
+	for i, v := range values {
+		records[i] = recordbatch.Record{TimestampMs: b.s.agenda.now / int64(time.Millisecond), Value: binary.BigEndian.AppendUint64(nil, v)}
+	}
+	batch, err := recordbatch.Build(records, o)
+	if err != nil {
+		b.s.fail(0, "a batch cannot be built: %v", err)
+	}
+	return batch
+}
+
+// await calls done when an append is replicated or has failed. The caller must then call h.changed.
+func (h *hosted) await(a replica.Appended, done func(error)) *write {
+	check := h.b.s.check
+	check.appended(h, a)
+	check.catchUp(h)
+	w := &write{appended: a}
+	for offset := a.BaseOffset; offset <= a.LastOffset && offset < int64(len(h.disk.shadow)); offset++ {
+		w.values = append(w.values, h.disk.shadow[offset].value)
+	}
+	w.answer = func(err error) {
+		if err == nil {
+			check.acknowledged(h, w)
+		}
+		done(err)
+	}
+	h.writes = append(h.writes, w)
+	return w
 }
 
 func (w *write) finish(err error) {
@@ -274,26 +290,32 @@ func (b *broker) consume(id fsm.PartitionID, offset int64) ([]at, int64, error) 
 	return records, next, nil
 }
 
-// parse decodes record batches.
-func parse(batches []byte) ([]at, error) {
-	var out []at
+// parse decodes record batches. Markers and the records of coordinators get a value from their offset and checksum.
+// It differs from all values of producers.
+func parse(batches []byte) (out []at, err error) {
+	err = eachRecord(batches, func(h recordbatch.Header, r recordbatch.Record) {
+		if r.Key == nil && len(r.Value) == valueBytes {
+			out = append(out, at{r.Offset, record{h.LeaderEpoch, binary.BigEndian.Uint64(r.Value)}})
+		} else if r.Key != nil {
+			out = append(out, at{r.Offset, record{h.LeaderEpoch, 1<<63 | uint64(r.Offset)<<32 | uint64(h.CRC)}})
+		}
+	})
+	return out, err
+}
+
+// eachRecord calls visit for each record of some record batches.
+func eachRecord(batches []byte, visit func(recordbatch.Header, recordbatch.Record)) error {
 	for batch, err := range recordbatch.Split(batches) {
 		if err != nil {
-			return out, err
+			return err
 		}
 		h, err := recordbatch.Parse(batch)
 		if err != nil {
-			return out, err
+			return err
 		}
-		err = recordbatch.Iterate(batch, 1<<20, func(r recordbatch.Record) bool {
-			if len(r.Value) == valueBytes {
-				out = append(out, at{r.Offset, record{h.LeaderEpoch, binary.BigEndian.Uint64(r.Value)}})
-			}
-			return true
-		})
-		if err != nil {
-			return out, err
+		if err := recordbatch.Iterate(batch, 1<<20, func(r recordbatch.Record) bool { visit(h, r); return true }); err != nil {
+			return err
 		}
 	}
-	return out, nil
+	return nil
 }

@@ -43,6 +43,10 @@ func (s *Sim) inject(f fault) {
 		n = l
 	}
 	s.stats.faults++
+	if s.opt.Transactions && rnd.IntN(2) == 0 {
+		s.injectIntoCommit(rnd, lasts)
+		return
+	}
 	if s.opt.Outages && rnd.IntN(2) == 0 {
 		s.injectOutage(rnd, lasts)
 		return
@@ -97,15 +101,7 @@ func (s *Sim) injectIntoBrokers(rnd *rand.Rand, b, other *broker, lasts time.Dur
 	case 6:
 		s.isolate(&b.proc, lasts)
 	case 7:
-		s.tracef("fault: %s is cut from the quorum for %s", b.name, lasts)
-		for _, n := range s.nodes {
-			s.net.cutWay(&b.proc, &n.proc, 1)
-		}
-		s.later(lasts, func() {
-			for _, n := range s.nodes {
-				s.net.cutWay(&b.proc, &n.proc, -1)
-			}
-		})
+		s.cutFromQuorum(b, lasts)
 	case 8, 9:
 		if b == other {
 			return
@@ -126,6 +122,18 @@ func (s *Sim) injectIntoBrokers(rnd *rand.Rand, b, other *broker, lasts time.Dur
 	default:
 		s.injectIntoTwo(rnd, b, other, lasts)
 	}
+}
+
+func (s *Sim) cutFromQuorum(b *broker, lasts time.Duration) {
+	s.tracef("fault: %s is cut from the quorum for %s", b.name, lasts)
+	for _, n := range s.nodes {
+		s.net.cutWay(&b.proc, &n.proc, 1)
+	}
+	s.later(lasts, func() {
+		for _, n := range s.nodes {
+			s.net.cutWay(&b.proc, &n.proc, -1)
+		}
+	})
 }
 
 // injectIntoTwo kills two brokers, or lets their sessions expire, at the same time.

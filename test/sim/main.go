@@ -1,7 +1,8 @@
 // Command sim runs a whole cluster in one goroutine and in virtual time. It checks the invariants of docs/internals/invariants.md
 // after every step.
 //
-// The logic is the real code: the fold, the controller, broker liveness and lifecycle, and partitions with their logs.
+// The logic is the real code: the fold, the controller, broker liveness and lifecycle, partitions with their logs,
+// and the coordinators of transactions and groups.
 // Raft, the network, disks, the clock and clients are models (ADR 0020). Runs are deterministic, so a failing seed
 // fails again under a debugger.
 //
@@ -65,7 +66,7 @@ type flags struct {
 	duration                time.Duration
 	plant, without          string
 	verbose, trace, noSmall bool
-	outages                 bool
+	outages, transactions   bool
 }
 
 func (f *flags) parse() {
@@ -78,6 +79,7 @@ func (f *flags) parse() {
 	flag.StringVar(&f.plant, "plant", "", "deliberate bug to enable, to test the checkers")
 	flag.StringVar(&f.without, "without", "", "comma-separated list of things to disable: fault numbers, moves, configs, directories, deletes")
 	flag.BoolVar(&f.outages, "outages", false, "inject mostly power failures, and leave out the clients that create topics")
+	flag.BoolVar(&f.transactions, "transactions", false, "run transactions and a KIP-848 group instead of the other clients")
 	flag.BoolVar(&f.verbose, "v", false, "print a summary of each run")
 	flag.BoolVar(&f.trace, "trace", false, "print every event")
 	flag.BoolVar(&f.noSmall, "no-shrink", false, "do not shrink a failing run")
@@ -88,6 +90,9 @@ func (f *flags) options(seed uint64) Options {
 	o := DefaultOptions(seed)
 	if f.outages {
 		o = o.withOutages()
+	}
+	if f.transactions {
+		o = o.withTransactions()
 	}
 	o.Steps, o.Plant = f.steps, Plant(f.plant)
 	if f.duration > 0 {
@@ -114,7 +119,7 @@ func (f *flags) one(seed uint64) bool {
 	f.say("%s\nseed %d breaks %s", strings.Join(s.Trace(), "\n"), seed, v)
 	if !f.noSmall {
 		small, last := Shrink(o, v)
-		f.say("smaller: sim -seed %d -outages=%t -steps %d -without '%s' -plant '%s'\n%s", seed, f.outages, small.Steps, formatWithout(small.Without), small.Plant, last)
+		f.say("smaller: sim -seed %d -outages=%t -transactions=%t -steps %d -without '%s' -plant '%s'\n%s", seed, f.outages, f.transactions, small.Steps, formatWithout(small.Without), small.Plant, last)
 	}
 	return false
 }
@@ -122,6 +127,6 @@ func (f *flags) one(seed uint64) bool {
 // Summary returns the statistics of a run in one line.
 func (s *Sim) Summary() string {
 	st := s.stats
-	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, admin %v, operators %v, %d truncations, %d excused, %d deletions, %d wiped, %d unclean elections, %d records given up, %d in stray/, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
-		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.adminOps, st.petitions, st.truncations, st.excused, st.deletions, st.wiped, st.recoveries, st.givenUp, st.strayed, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
+	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, %d commits, %d interrupted, %d offsets fetched, %d assignments, admin %v, operators %v, %d truncations, %d excused, %d deletions, %d wiped, %d unclean elections, %d records given up, %d in stray/, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
+		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.commits, st.interrupted, st.fetched, st.assignments, st.adminOps, st.petitions, st.truncations, st.excused, st.deletions, st.wiped, st.recoveries, st.givenUp, st.strayed, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
 }

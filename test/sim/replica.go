@@ -38,6 +38,8 @@ type hosted struct {
 	knownIn int32
 	// flushing is set while a flush is on the agenda.
 	flushing bool
+	// coordinator is set while the broker leads this partition of an internal topic.
+	coordinator *coordinator
 }
 
 // settings returns the settings of a topic on this broker. The segment size comes from Options.
@@ -71,6 +73,9 @@ func (b *broker) apply(d *fsm.Delta) {
 	b.reportDirs()
 	b.reconsider(d)
 	b.s.check.roles(b, d)
+	if b.s.opt.Transactions {
+		b.coordinate()
+	}
 }
 
 // reconsider updates every partition after brokers or configs have changed.

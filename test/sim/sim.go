@@ -41,6 +41,8 @@ type Options struct {
 	Deletes time.Duration
 	// Outages makes half of all faults power failures of several brokers, or wiped followers.
 	Outages bool
+	// Transactions replaces the plain producers and consumers with those of transactions and of a KIP-848 group.
+	Transactions bool
 	// Unclean allows unclean elections in topics with producers. After one, the partition is not checked for lost
 	// records.
 	Unclean bool
@@ -115,15 +117,17 @@ func (o Options) withOutages() Options {
 
 // Sim is one run.
 type Sim struct {
-	opt      Options
-	plant    Plant
-	rnd      *rand.Rand
-	agenda   agenda
-	net      *network
-	raft     *raft
-	nodes    []*node
-	brokers  []*broker
-	check    *checker
+	opt     Options
+	plant   Plant
+	rnd     *rand.Rand
+	agenda  agenda
+	net     *network
+	raft    *raft
+	nodes   []*node
+	brokers []*broker
+	check   *checker
+	// txns is nil in a run without transactions.
+	txns     *txnChecker
 	files    *partlog.FileBudget
 	empty    *fsm.Image
 	limits   controller.Limits
@@ -160,8 +164,11 @@ type Stats struct {
 	deletions, wiped, recoveries         int
 	// givenUp counts the acknowledged records that were lost, and strayed the last copies that were moved to stray/.
 	givenUp, strayed int
-	fencings         map[string]int
-	adminOps         map[result]int
+	// commits counts the confirmed commits, and interrupted the faults between markers. fetched counts the checked
+	// offsets, and assignments the partitions that members received.
+	commits, interrupted, fetched, assignments int
+	fencings                                   map[string]int
+	adminOps                                   map[result]int
 	// petitions counts the operators' requests, by whether they got a response.
 	petitions map[bool]int
 	dropped   map[string]int
@@ -249,6 +256,11 @@ func (s *Sim) populate() {
 			o.loop()
 		}
 	}
+	if s.opt.Transactions {
+		s.txns = newTxnChecker(s)
+		s.populateTransactions(make)
+		return
+	}
 	for i := range s.opt.DataTopics {
 		s.populateTopic(fmt.Sprintf("data%d", i+1), make)
 	}
@@ -324,6 +336,9 @@ func (s *Sim) recover() {
 	s.runFor(30 * time.Second) // all requests have finished or timed out by then
 	if s.violation == nil {
 		s.audit()
+	}
+	if s.violation == nil && s.txns != nil {
+		s.txns.audit()
 	}
 	if s.violation == nil {
 		s.checkLinearizable()

@@ -27,7 +27,7 @@ func report(t *testing.T, s *Sim, v *Violation) {
 	t.Fatalf("%s\n%s\nseed %d breaks %s", strings.Join(s.Trace(), "\n"), s.Summary(), s.opt.Seed, v)
 }
 
-// TestFreshSeeds runs random seeds.
+// TestFreshSeeds runs random seeds. Every third one runs a second time with transactions.
 func TestFreshSeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("TestSeedsHold runs fixed seeds")
@@ -56,6 +56,14 @@ func TestFreshSeeds(t *testing.T) {
 			report(t, s, v)
 		}
 		acked += s.stats.acked
+		if i%3 != 0 {
+			continue
+		}
+		s = New(DefaultOptions(first + i).withTransactions())
+		if v := s.Run(); v != nil {
+			t.Log("this run had -transactions")
+			report(t, s, v)
+		}
 	}
 	t.Logf("%d seeds, %d records acknowledged", seeds, acked)
 	if acked < 100*seeds {
