@@ -7,7 +7,7 @@ import (
 	"runtime/metrics"
 )
 
-// gcHeadroomBytes is the amount of garbage that a broker with a small heap may accumulate between collections.
+// gcHeadroomBytes is the amount of garbage that a broker with a heap of medium size may accumulate between collections.
 const gcHeadroomBytes = 128 << 20
 
 // tuneGC makes garbage collections rarer while the heap is small, unless GOGC is set. Records live in the page cache, so a
@@ -31,7 +31,8 @@ func adjustGC(previous int) {
 	runtime.AddCleanup(new(*byte), adjustGC, percent)
 }
 
-// gcPercent returns GOGC for a live heap: 400 up to 32 MiB, falling to Go's default of 100 above 64 MiB.
+// gcPercent returns GOGC for a live heap: 400 up to 32 MiB, Go's default of 100 at 128 MiB, and 50 from 256 MiB. A large
+// heap is mostly idle state, such as transactional ids, and the default would double its memory.
 func gcPercent(liveBytes uint64) int {
-	return 100 * int(min(max(gcHeadroomBytes/max(liveBytes, 1), 1), 4))
+	return 10 * int(min(max(10*gcHeadroomBytes/max(liveBytes, 1), 5), 40))
 }
