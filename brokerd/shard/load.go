@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// loadBytes is the size of one read. loadBytesMax bounds a record batch after decompression.
-	loadBytes    = 1 << 20
+	// loadBytes is the size of one read. It is small, because all partitions of a broker may load at once.
+	// loadBytesMax bounds a record batch after decompression.
+	loadBytes    = 128 << 10
 	loadBytesMax = 128 << 20
 	// loadWait is how long one read waits for the high watermark to advance.
 	loadWait = 100 * time.Millisecond

@@ -29,6 +29,10 @@ func (s *Transactions) Load(r machine.Stored) error {
 		st.setCurrent(e.current()) // helps an operator to find the transaction
 		err = fmt.Errorf("%w: transactional id %.200q is blocked: %w", ErrMalformed, id, err)
 	}
+	if e.activity == nil && !st.phase.open() && st.phase != dead {
+		s.setSummary(e, st.summary) // an activity for each idle id would double the peak of memory
+		return err
+	}
 	e.activate()
 	s.apply(e, &st, r.Offset)
 	s.settle(e)
@@ -57,14 +61,18 @@ func (s *Transactions) Loaded(now time.Time, img *fsm.Image) machine.Effects {
 
 // apply makes a committed record the status of an active id.
 func (s *Transactions) apply(e *entry, st *status, offset int64) {
-	s.count(e, -1)
 	if e.expired {
 		s.expiring--
 	}
-	e.summary, e.transaction = st.summary, st.transaction
-	e.offset, e.markedAt, e.expired = offset, time.Time{}, false
-	s.byAge.touch(e)
+	e.transaction, e.offset, e.markedAt, e.expired = st.transaction, offset, time.Time{}, false
+	s.setSummary(e, st.summary)
+}
+
+func (s *Transactions) setSummary(e *entry, to summary) {
+	s.count(e, -1)
+	e.summary = to
 	s.count(e, +1)
+	s.byAge.touch(e)
 }
 
 // count adds an entry to the counts of its phase, or removes it.
