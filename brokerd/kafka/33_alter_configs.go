@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
@@ -56,6 +57,9 @@ func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *
 	var denied []alteredResource
 	ask.Resources = slices.DeleteFunc(ask.Resources, func(r *controllerv1.AlterConfigsResource) bool {
 		code, message := c.authorizeConfigs(authorizer.AlterConfigs, resourceType(r.GetType()), r.GetName())
+		if code == kerr.ClusterAuthorizationFailed.Code {
+			message = "" // as in Kafka
+		}
 		if code != 0 {
 			denied = append(denied, alteredResource{resourceType(r.GetType()), r.GetName(), code, message})
 		}

@@ -60,8 +60,8 @@ type fixture struct {
 	Secured
 	// conns has one connection for each user.
 	conns map[string]*wire.Conn
-	// values replace the ${variables} of a probe: a topic's name stands for its id, "batch" for a record batch, and
-	// "hmac" for the secret of a token of the user "owner".
+	// values replace the ${variables} of a probe: a topic's name stands for its id, "batch" and "transactional" for record
+	// batches, and "hmac" for the secret of a token of the user "owner".
 	values map[string]any
 	names  map[[16]byte]string
 }
@@ -164,12 +164,17 @@ func (f *fixture) ensureJSON(ctx context.Context, key kmsg.Key, version int16, b
 // create fills the cluster. Kafka's broker applies changes after it has responded, but in order. So once it has the
 // topics, it also has the users, the ACLs and the token.
 func (f *fixture) create(ctx context.Context) error {
-	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: []byte("v")}}, recordbatch.BuildOptions{})
-	if err != nil {
-		return err
+	for name, options := range map[string]recordbatch.BuildOptions{
+		"batch": {}, "transactional": {Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 1 << 40}},
+	} {
+		batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: time.Now().UnixMilli(), Value: []byte("v")}}, options)
+		if err != nil {
+			return err
+		}
+		f.values[name] = batch
 	}
 	missing := [16]byte{1, 2, 3}
-	f.values["batch"], f.values["my-missing"], f.names[missing] = batch, missing, "my-missing"
+	f.values["my-missing"], f.names[missing] = missing, "my-missing"
 	requests, err := userRequests()
 	if err != nil {
 		return err
@@ -190,10 +195,32 @@ func (f *fixture) create(ctx context.Context) error {
 	if _, err := f.ensureJSON(ctx, kmsg.Produce, 9, `"Acks":-1,"Topics":`+each(`{"Topic":"@","Partitions":[{"Records":${batch}}]}`, existing...)); err != nil {
 		return err
 	}
-	return f.createGroups(ctx)
+	if err := f.createGroups(ctx); err != nil {
+		return err
+	}
+	return f.createTransactions(ctx)
 }
 
-// existing are the names of the topics, and also of the groups.
+// createTransactions begins a transaction with all topics for each transactional id.
+func (f *fixture) createTransactions(ctx context.Context) error {
+	for _, id := range existing {
+		if _, err := f.ensure(ctx, &kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: id}); err != nil {
+			return err
+		}
+		producer, err := f.ensureJSON(ctx, kmsg.InitProducerID, 4, `"TransactionalID":"`+id+`","TransactionTimeoutMillis":900000`)
+		if err != nil {
+			return err
+		}
+		f.values["producer"] = producer.(*kmsg.InitProducerIDResponse).ProducerID
+		add := `"TransactionalID":"` + id + `","ProducerID":${producer},"Topics":` + each(`{"Topic":"@","Partitions":[0]}`, existing...)
+		if _, err := f.ensureJSON(ctx, kmsg.AddPartitionsToTxn, 3, add); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// existing are the names of the topics, and also of the groups and the transactional ids.
 var existing = []string{"my-known", "other"}
 
 // createTopics creates the topics that are missing, and waits until the broker leads them.
@@ -237,7 +264,7 @@ func errorCodes(resp kmsg.Response) (codes []int16) {
 }
 
 // varying fields depend on the clock, on chance or on earlier probes. They are compared only as set or not set.
-var varying = []string{"BaseOffset", "ProducerID", "RecordBatches", "HMAC", "TokenID", "IssueTimestamp", "ExpiryTimestamp", "MaxTimestamp"}
+var varying = []string{"BaseOffset", "ProducerID", "RecordBatches", "HMAC", "TokenID", "IssueTimestamp", "ExpiryTimestamp", "MaxTimestamp", "StartTimestamp"}
 
 // compact shortens a normalized response, so that users with the same result share one line of the golden file. It drops
 // zero values, and replaces the user's own name in tokens.

@@ -40,7 +40,7 @@ func v(versions ...int16) []int16 { return versions }
 
 // Probes returns the requests of the comparison, in order.
 func Probes() []Probe {
-	return slices.Concat(readProbes(), clusterProbes(), securityProbes(), groupProbes(), writeProbes())
+	return slices.Concat(readProbes(), clusterProbes(), securityProbes(), groupProbes(), transactionProbes(), writeProbes())
 }
 
 // fetchedPartition sets the defaults of Fetch, because JSON leaves zeros in list items.
@@ -63,14 +63,12 @@ func readProbes() []Probe {
 		{kmsg.Fetch, "by name", v(4, 12), fetch + eachTopic(`{"Topic":"@",`+fetchedPartition+`}`)},
 		{kmsg.Fetch, "by id", v(13, 17), fetch + eachTopic(`{"TopicID":${@},`+fetchedPartition+`}`)},
 		{kmsg.Fetch, "as a follower", v(17), fetch + `"ReplicaState":{"ID":7,"Epoch":1},` + eachTopic(`{"TopicID":${@},`+fetchedPartition+`}`)},
-		{kmsg.ListOffsets, "", v(1, 10), `"ReplicaID":-1,` + eachTopic(`{"Topic":"@","Partitions":[{"CurrentLeaderEpoch":-1,"Timestamp":-1}]}`)},
+		{kmsg.ListOffsets, "", v(1, 11), `"ReplicaID":-1,` + eachTopic(`{"Topic":"@","Partitions":[{"CurrentLeaderEpoch":-1,"Timestamp":-1}]}`)},
 		{kmsg.OffsetForLeaderEpoch, "", v(2, 4), eachTopic(`{"Topic":"@","Partitions":[{"CurrentLeaderEpoch":-1}]}`)},
 		{kmsg.DescribeProducers, "", v(0), eachTopic(`{"Topic":"@","Partitions":[0]}`)},
 		{kmsg.DescribeConfigs, "of topics", v(1, 4), `"Resources":` + eachName(`{"ResourceType":"TOPIC","ResourceName":"@","ConfigNames":["retention.ms"]}`)},
 		{kmsg.DescribeConfigs, "of groups", v(4), `"Resources":` + eachName(`{"ResourceType":"GROUP_CONFIG","ResourceName":"@","ConfigNames":["none"]}`)},
 		{kmsg.DescribeConfigs, "of the broker", v(4), `"Resources":` + each(`{"ResourceType":"@","ResourceName":"1","ConfigNames":["none"]}`, "BROKER", "BROKER_LOGGER", "CLIENT_METRICS")},
-		{kmsg.DescribeTransactions, "", v(0), `"TransactionalIDs":["","my-missing"]`},
-		{kmsg.ListTransactions, "", v(0, 2), ``},
 	}
 }
 
@@ -79,7 +77,7 @@ func clusterProbes() []Probe {
 	partitions := eachTopic(`{"Topic":"@","Partitions":[0]}`)
 	return []Probe{
 		{kmsg.DescribeCluster, "", v(0, 2), `"IncludeClusterAuthorizedOperations":true`},
-		{kmsg.DescribeLogDirs, "", v(1, 4), partitions},
+		{kmsg.DescribeLogDirs, "", v(1, 5), partitions},
 		{kmsg.ElectLeaders, "", v(0, 2), partitions},
 		{kmsg.AlterPartitionAssignments, "", v(0, 1), eachTopic(`{"Topic":"@","Partitions":[{}]}`)},
 		{kmsg.ListPartitionReassignments, "", v(0), partitions},
@@ -123,8 +121,7 @@ const committedTopic = `{"Topic":"@","Partitions":[{"Offset":1,"LeaderEpoch":-1,
 func groupProbes() []Probe {
 	partitions := eachTopic(`{"Topic":"@","Partitions":[0]}`)
 	probes := []Probe{
-		{kmsg.FindCoordinator, "of groups", v(0, 3, 4), `"CoordinatorKey":"my-known","CoordinatorKeys":` + eachName(`"@"`)},
-		{kmsg.FindCoordinator, "of a transaction", v(4), `"CoordinatorType":1,"CoordinatorKeys":["my-missing"]`},
+		{kmsg.FindCoordinator, "of groups", v(0, 3, 6), `"CoordinatorKey":"my-known","CoordinatorKeys":` + eachName(`"@"`)},
 		{kmsg.ListGroups, "", v(0, 5), ``},
 		{kmsg.DescribeGroups, "", v(0, 5, 6), `"IncludeAuthorizedOperations":true,"Groups":` + eachName(`"@"`)},
 		{kmsg.OffsetFetch, "by name", v(1, 7, 8), `"Group":"my-known",` + partitions + `,"Groups":` + eachName(`{"Group":"@",`+partitions+`}`)},
@@ -141,10 +138,31 @@ func groupProbes() []Probe {
 		)
 	}
 	return append(probes,
-		Probe{kmsg.DeleteGroups, "", v(0, 2), `"Groups":` + eachName(`"@"`)},
+		Probe{kmsg.DeleteGroups, "", v(0, 3), `"Groups":` + eachName(`"@"`)},
 		Probe{kmsg.OffsetCommit, "my-known", v(2, 8), `"Group":"my-known",` + eachTopic(committedTopic)},
 		Probe{kmsg.OffsetCommit, "my-missing", v(8), `"Group":"my-missing",` + eachTopic(committedTopic)},
 	)
+}
+
+// transactionProbes mostly use an unknown id, so the coordinator refuses the requests that pass the authorizer.
+func transactionProbes() []Probe {
+	const id, produce, batch = `"TransactionalID":"my-missing",`, `"TransactionID":"my-missing","Acks":-1,`, `"Partitions":[{"Records":${transactional}}]`
+	partitions := func(names ...string) string { return `"Topics":` + each(`{"Topic":"@","Partitions":[0]}`, names...) }
+	return []Probe{
+		{kmsg.FindCoordinator, "of transactions", v(1, 6), `"CoordinatorType":1,"CoordinatorKey":"my-known","CoordinatorKeys":` + eachName(`"@"`)},
+		{kmsg.DescribeTransactions, "", v(0), `"TransactionalIDs":["","my-known","my-missing","other"]`},
+		{kmsg.ListTransactions, "", v(0, 2), ``},
+		{kmsg.InitProducerID, "for transactions", v(0, 5), `"TransactionalID":"my-producer","TransactionTimeoutMillis":1000`},
+		{kmsg.AddPartitionsToTxn, "of one topic", v(0, 3), id + partitions("my-known")},
+		{kmsg.AddPartitionsToTxn, "of several topics", v(3), id + partitions("my-known", "my-missing", "other", "__consumer_offsets")},
+		{kmsg.AddPartitionsToTxn, "as a broker", v(4, 5), `"Transactions":[{` + id + partitions("my-known") + `}]`},
+		{kmsg.AddOffsetsToTxn, "", v(0, 4), id + `"Group":"my-known"`},
+		{kmsg.TxnOffsetCommit, "by name", v(0, 5), id + `"Group":"my-known",` + eachTopic(committedTopic)},
+		{kmsg.TxnOffsetCommit, "by id", v(6), id + `"Group":"my-known",` + eachTopic(`{"TopicID":${@},"Partitions":[{"Offset":1}]}`)},
+		{kmsg.EndTxn, "", v(0, 5), id + `"Commit":true`},
+		{kmsg.WriteTxnMarkers, "", v(1, 2), `"Markers":[{` + partitions("my-missing") + `}]`},
+		{kmsg.Produce, "in a transaction", v(3, 12), produce + eachTopic(`{"Topic":"@",`+batch+`}`)},
+	}
 }
 
 func writeProbes() []Probe {
@@ -158,8 +176,7 @@ func writeProbes() []Probe {
 		{kmsg.IncrementalAlterConfigs, "of topics", v(0, 1), topicConfigs},
 		{kmsg.IncrementalAlterConfigs, "of groups", v(1), groupConfigs},
 		{kmsg.IncrementalAlterConfigs, "of the broker", v(1), brokerConfigs},
-		{kmsg.InitProducerID, "for idempotence", v(0, 4), ``},
-		{kmsg.InitProducerID, "for transactions", v(4), `"TransactionalID":"my-missing","TransactionTimeoutMillis":1000`},
+		{kmsg.InitProducerID, "for idempotence", v(0, 5), ``},
 		{kmsg.DeleteRecords, "", v(0, 2), eachTopic(`{"Topic":"@","Partitions":[{}]}`)},
 		{kmsg.Produce, "by name", v(3, 12), produce + eachTopic(`{"Topic":"@",`+batch+`}`)},
 		{kmsg.Produce, "by id", v(13), produce + eachTopic(`{"TopicID":${@},`+batch+`}`)},

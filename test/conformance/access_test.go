@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-const accessGoldenFile = "testdata/kafka-4.1.1-access.txt"
+const accessGoldenFile = "testdata/kafka-4.4.0-access.txt"
 
 func readFile(t *testing.T, path string) string {
 	t.Helper()
@@ -33,7 +33,8 @@ func readFile(t *testing.T, path string) string {
 func TestEveryRightHasTheSameEffectAsInKafka(t *testing.T) {
 	kafkas := ParseResponses(readFile(t, accessGoldenFile))
 	cluster := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Secure: true, Set: []string{
-		"offsets.topic.num.partitions=1", "auto.create.topics.enable=true", "delegation.token.secret.key=secret of the comparison",
+		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+		"auto.create.topics.enable=true", "delegation.token.secret.key=secret of the comparison",
 		"broker.session.timeout.ms=60000", "broker.heartbeat.interval.ms=200", // fencing would change the leader epochs
 	}})
 	password, err := cluster.Secrets().Password()

@@ -36,6 +36,7 @@ func Users() []string {
 	return append(users,
 		"Cluster.Delete", "Group.Read+Topic.Read", "Group.Read+Topic.Describe", "Group.Delete+Topic.Read",
 		"Topic.Create+Topic.Describe", "Cluster.Create+Topic.Describe", "Topic.Create+Topic.DescribeConfigs",
+		"TransactionalId.Write+Topic.Write", "TransactionalId.Write+Group.Read", "TransactionalId.Write+Group.Read+Topic.Read",
 		"Topic.All+deny.Topic.Describe", "Topic.All+deny.Topic.Write", "otherhost.Topic.All", "thishost.Topic.Read", superUser)
 }
 

@@ -5,13 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // Brokers is the number of brokers that the steps expect.
@@ -68,6 +74,11 @@ func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Req
 	case kmsg.GroupCoordinatorRequest, *kmsg.ListGroupsRequest:
 		ask = client.Request
 	}
+	if step.Broker != 0 {
+		ask = func(ctx context.Context, request kmsg.Request) (kmsg.Response, error) {
+			return askExactly(ctx, client, step.Broker, request)
+		}
+	}
 	response, err := ask(ctx, request)
 	for errors.Is(err, kerr.CoordinatorNotAvailable) && pause(ctx) { // the first request creates __consumer_offsets
 		response, err = ask(ctx, request)
@@ -94,6 +105,44 @@ func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Req
 		names[ids[name]] = name
 	}
 	return normal(response, names), nil
+}
+
+// askExactly sends a request in its own version, and repeats it until the response is settled.
+func askExactly(ctx context.Context, client *kgo.Client, broker int32, request kmsg.Request) (kmsg.Response, error) {
+	if broker == GroupCoordinator {
+		found := kadm.NewClient(client).FindGroupCoordinators(ctx, "txg")["txg"]
+		if broker = found.NodeID; found.Err != nil {
+			return nil, found.Err
+		}
+	}
+	cluster, err := kadm.NewClient(client).BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	at := cluster.Brokers[broker-1] // sorted by id
+	conn, err := wire.Dial(ctx, net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port))), wire.Options{})
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	for {
+		response, err := conn.Request(ctx, request)
+		if err != nil || isSettled(response) || !pause(ctx) {
+			return response, err
+		}
+	}
+}
+
+// isSettled reports whether a response is independent of timing: no broker was loading, and no markers were in flight.
+func isSettled(response kmsg.Response) bool {
+	if r, ok := response.(*kmsg.DescribeTransactionsResponse); ok && strings.HasPrefix(r.TransactionStates[0].State, "Prepare") {
+		return false
+	}
+	return !slices.ContainsFunc(errorCodes(response), func(code int16) bool {
+		return slices.Contains([]*kerr.Error{
+			kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator, kerr.ConcurrentTransactions, kerr.NotEnoughReplicas,
+		}, kerr.TypedErrorForCode(code))
+	})
 }
 
 // isDefault reports whether a config has its default value. Defaults do not depend on the request, so they are not

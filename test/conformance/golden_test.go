@@ -21,9 +21,9 @@ import (
 var record = flag.String("record", "", "bootstrap server of the Kafka cluster to record responses from")
 
 const (
-	goldenFile     = "testdata/kafka-4.1.1.json"
+	goldenFile     = "testdata/kafka-4.4.0.json"
 	divergenceFile = "../../docs/use/divergence.md"
-	patience       = 2 * time.Minute
+	patience       = 4 * time.Minute
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }

@@ -11,8 +11,7 @@ libs=${KAFKA_LIBS:-$work/libs}
 jvm=(java -Xmx512m -XX:TieredStopAtLevel=1 -cp "$libs/*")
 port=${PORT:-29192}
 
-# Kafka's own connections use plain text and are ANONYMOUS. With one broker, it cannot create __transaction_state, so
-# that topic does not appear in the middle of the recording.
+# Kafka's own connections use plain text and are ANONYMOUS.
 cat >"$work/server.properties" <<END
 node.id=1
 process.roles=broker,controller
@@ -28,6 +27,9 @@ super.users=User:admin;User:ANONYMOUS
 delegation.token.secret.key=secret of the comparison
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+transaction.state.log.num.partitions=1
 END
 "${jvm[@]}" kafka.tools.StorageTool format -t c2tpZmYtY29tcGFyaXNvbg -c "$work/server.properties" \
 	--add-scram 'SCRAM-SHA-512=[name=admin,password=admin-password]' >/dev/null

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Records what a real Apache Kafka answers to the steps of this package into testdata: one KRaft controller and three
-# brokers, from Kafka's own jars, on loopback. It needs java 17 or later, mvn and Go, and ends only what it started.
+# brokers, from Kafka's own jars, on loopback. It needs java 17 or later, Go, and mvn unless KAFKA_LIBS names the jars.
 set -euo pipefail
 cd "$(dirname "$0")"
 work=$(mktemp -d)
@@ -13,9 +13,10 @@ finish() {
 }
 trap finish EXIT
 
-mvn -q -B -f testdata/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$work/libs"
+libs=${KAFKA_LIBS:-$work/libs}
+[[ -d $libs ]] || mvn -q -B -f testdata/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$libs"
 printf 'rootLogger.level = WARN\nrootLogger.appenderRef.out.ref = OUT\nappender.out.type = Console\nappender.out.name = OUT\n' >"$work/log4j2.properties"
-jvm=(java -Xmx384m -Dlog4j2.configurationFile="$work/log4j2.properties" -cp "$work/libs/*")
+jvm=(java -Xmx384m -XX:TieredStopAtLevel=1 -Dlog4j2.configurationFile="$work/log4j2.properties" -cp "$libs/*")
 cluster=$("${jvm[@]}" kafka.tools.StorageTool random-uuid)
 base=${PORT:-29092}
 
@@ -29,6 +30,7 @@ config() { # config ID ROLE
 		num.partitions=1
 		default.replication.factor=1
 		offsets.topic.replication.factor=1
+		transaction.state.log.num.partitions=1
 		auto.create.topics.enable=false
 		leader.imbalance.check.interval.seconds=3600
 		group.initial.rebalance.delay.ms=0
@@ -47,7 +49,7 @@ for node in 100:controller 1:broker 2:broker 3:broker; do
 	"${jvm[@]}" kafka.Kafka "$work/$id.properties" >"$work/$id.log" 2>&1 &
 	pids+=($!)
 done
-go test -count=1 -v -timeout 5m -run 'TestRecord$' . -args -record "localhost:$((base + 1)),localhost:$((base + 2)),localhost:$((base + 3))" || {
+go test -count=1 -vet=off -v -timeout 5m -run 'TestRecord$' . -args -record "localhost:$((base + 1)),localhost:$((base + 2)),localhost:$((base + 3))" || {
 	tail -n 20 "$work"/*.log
 	exit 1
 }

@@ -12,7 +12,12 @@ type Step struct {
 	Request func(id func(topic string) [16]byte) kmsg.Request
 	// Hear, if not nil, receives the response for use in later steps.
 	Hear func(kmsg.Response)
+	// Broker, if not 0, receives the request in the version that it has. Otherwise the client chooses the version.
+	Broker int32
 }
+
+// GroupCoordinator is the [Step.Broker] that coordinates the group "txg".
+const GroupCoordinator = -1
 
 // fixed returns a step whose request does not depend on earlier responses.
 func fixed(name string, r kmsg.Request) Step {
@@ -25,7 +30,7 @@ func Steps() []Step {
 	var all []Step
 	for _, part := range [][]Step{
 		createTopics(), describeConfigs(), alterConfigs(), compaction(), createPartitions(), electLeaders(),
-		reassign(), quotas(), describe(), features(), security(), mutationQuota(), deleteTopics(), groups(),
+		reassign(), quotas(), describe(), features(), security(), mutationQuota(), deleteTopics(), groups(), transactions(),
 	} {
 		all = append(all, part...)
 	}
