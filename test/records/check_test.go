@@ -80,12 +80,12 @@ func TestCheckFindsEachDoctoredHistory(t *testing.T) {
 
 func TestEveryChangedByteOfAValueIsFound(t *testing.T) {
 	value := EncodeValue(ID{Producer: 3, Sequence: 1 << 40}, 100)
-	if id, err := decodeValue(value); err != nil || id != (ID{3, 1 << 40}) {
-		t.Fatalf("decodeValue = %v, %v", id, err)
+	if id, err := DecodeValue(value); err != nil || id != (ID{3, 1 << 40}) {
+		t.Fatalf("DecodeValue = %v, %v", id, err)
 	}
 	for i := range value {
 		value[i] ^= 1
-		if id, err := decodeValue(value); err == nil {
+		if id, err := DecodeValue(value); err == nil {
 			t.Fatalf("byte %d changed, and it was read as %v", i, id)
 		}
 		value[i] ^= 1

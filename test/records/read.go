@@ -89,7 +89,7 @@ func listOffsets(ctx context.Context, list func(context.Context, ...string) (kad
 }
 
 func toRead(r *kgo.Record) Read {
-	id, err := decodeValue(r.Value)
+	id, err := DecodeValue(r.Value)
 	read := Read{ID: id, Partition: r.Partition, Offset: r.Offset}
 	if err != nil {
 		read.Damage = err.Error()

@@ -35,8 +35,8 @@ func EncodeValue(id ID, size int) []byte {
 	return value
 }
 
-// decodeValue reads what EncodeValue wrote; it returns an error if a byte differs.
-func decodeValue(value []byte) (ID, error) {
+// DecodeValue reads what EncodeValue wrote; it returns an error if a byte differs.
+func DecodeValue(value []byte) (ID, error) {
 	if len(value) < valueHeaderBytes {
 		return ID{}, fmt.Errorf("value of %d bytes, want at least %d", len(value), valueHeaderBytes)
 	}

@@ -106,6 +106,7 @@ var layers = []string{
 	"test/sim",
 	"test/records",
 	"test/harness",
+	"test/transactions",
 	"test/crash",
 	"test/conformance",
 	"test/kafka",
