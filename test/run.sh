@@ -34,6 +34,18 @@ suite() {
 		verbose $((seconds / 50 + 30))m TestNothingAcknowledgedIsLostUnderTorture ./test/torture -seconds "$seconds" \
 			-secure="${SECURE:-0}" -durable="${DURABLE:-0}" -seed "${SEED:-0}" -out "$(report_file)"
 		;;
+	long/transactions) ## inject faults and late requests for DURATION=900 seconds, and check every transaction (SEED, DURABLE=1, OUT=report.md)
+		local seconds=${DURATION:-900}
+		verbose $((seconds / 50 + 30))m TestTransactionsHaveNoAnomalyUnderTorture ./test/torture -seconds "$seconds" \
+			-durable="${DURABLE:-0}" -seed "${SEED:-0}" -out "$(report_file)"
+		;;
+	long/txn-seeds) ## check transactions in virtual time, under SEEDS=100 random orders of faults that include a restore (SEED)
+		verbose $((${SEEDS:=100} + 10))m TestTransactionsHaveNoAnomalyInVirtualTime ./test/transactions -seeds "$SEEDS" -seed "${SEED:-1}"
+		;;
+	long/torn-kafka) ## check that the checker of transactions finds KAFKA-17754 on Apache Kafka (needs java 17 and mvn, or JARS=directory)
+		[[ -n ${JARS:-} ]] || mvn -q -B -f test/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory="${JARS:=$PWD/bin/kafka-jars}"
+		verbose 20m TestCheckerFindsTheTornTransactionOfApacheKafka ./test/transactions -kafka "$JARS"
+		;;
 	long/power-cuts) ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for five minutes (needs root)
 		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog' ./test/torture -absence 310s
 		;;
@@ -130,7 +142,7 @@ suite() {
 
 list() {
 	echo "make $1 SUITE=NAME, where NAME is one of:"
-	sed -nE "s|^[[:space:]]*$1/([a-z-]+)\) ## |\1 |p" test/run.sh | while read -r name text; do printf '  %-11s %s\n' "$name" "$text"; done
+	sed -nE "s|^[[:space:]]*$1/([a-z-]+)\) ## |\1 |p" test/run.sh | while read -r name text; do printf '  %-12s %s\n' "$name" "$text"; done
 }
 
 # The tag "invariants" turns on run-time checks. Releases and benchmarks never have it.
@@ -207,7 +219,7 @@ selected() {
 }
 
 # These packages only compute, and no test of theirs has a real timeout. So CI can run them at the lowest priority.
-computing_suites=(./test/sim ./test/records ./test/rules)
+computing_suites=(./test/sim ./test/records ./test/transactions ./test/rules)
 computing_packages=(./brokerd/brokerdtest ./brokerd/recordbatch ./fsm ./quorum/active ./quorum/controller)
 
 computing() {

@@ -14,6 +14,8 @@
 // A run can start at the previous level of skiff.version, and raise it under load. Its log entries and snapshots must
 // then decode with the schema of the level at which they were written.
 //
+// A run can add the clients and the checker of package transactions. Its proxy then stands in front of every broker.
+//
 // A seed repeats the schedule and the workload. It does not repeat the timing of the processes.
 //
 // A run can follow a script instead of a schedule, with the same clients and checks. The scripts are the outages, which

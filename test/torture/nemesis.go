@@ -21,6 +21,8 @@ type nemesis struct {
 	work     *workload
 	examiner *examiner
 	log      func(format string, args ...any)
+	// transactions is nil without Options.Transactions.
+	transactions *transactional
 
 	// mu guards what follows.
 	mu     sync.Mutex
@@ -82,6 +84,11 @@ func (n *nemesis) carryOut(ctx context.Context, step Step) error {
 	if err := n.work.awaitProgress(ctx); err != nil {
 		return err
 	}
+	if n.transactions != nil {
+		if err := n.transactions.AwaitProgress(ctx); err != nil {
+			return err
+		}
+	}
 	n.mu.Lock()
 	n.slowest = max(n.slowest, time.Since(began))
 	n.mu.Unlock()
@@ -125,6 +132,11 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 	if err != nil {
 		return err
 	}
+	if n.transactions != nil {
+		if err := n.countRoles(ctx, name, f); err != nil {
+			return err
+		}
+	}
 	n.examiner.expect(fmt.Sprintf("%s %s", f.Kind, name), n.sites(name, f)...)
 	began, what := time.Now(), fmt.Sprintf("%s, %s", f.Kind, f.Role)
 	switch f.Kind {
@@ -141,6 +153,8 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 		}
 	case Strand:
 		err = n.strand(ctx, name, f)
+	case Starve:
+		err = n.starve(ctx, name, f)
 	case FillDisk:
 		err = n.fillDisk(ctx, name, f)
 	case PowerCut:

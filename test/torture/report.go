@@ -56,10 +56,13 @@ type Report struct {
 	Digest          string `json:"digest"`
 	// Levels counts what was decoded with the schema of each level of skiff.version.
 	Levels map[int32]*LevelCounts `json:"levels,omitempty"`
+	// Transactions counts the outcomes, the errors and the late requests of a run with transactions.
+	Transactions map[string]int `json:"transactions,omitempty"`
 	// Violations counts the violations by kind.
 	Violations map[records.Kind]int `json:"violations"`
 
 	began time.Time
+	suite string
 	asked string // extra make arguments that repeat the run
 	shown map[records.Kind][]records.Violation
 
@@ -69,8 +72,10 @@ type Report struct {
 }
 
 func newReport(o Options) *Report {
-	asked := ""
-	if len(o.Kinds) > 0 {
+	suite, asked := "torture", ""
+	if o.Transactions {
+		suite = "transactions"
+	} else if len(o.Kinds) > 0 {
 		words := make([]string, 0, len(o.Kinds))
 		for _, k := range o.Kinds {
 			words = append(words, string(k))
@@ -84,7 +89,7 @@ func newReport(o Options) *Report {
 		asked += " DURABLE=1"
 	}
 	return &Report{
-		asked: asked, Seed: o.Seed, CPUs: runtime.NumCPU(), Seconds: o.For.Seconds(), began: time.Now(),
+		suite: suite, asked: asked, Seed: o.Seed, CPUs: runtime.NumCPU(), Seconds: o.For.Seconds(), began: time.Now(),
 		TopicOps: map[records.Outcome]int{}, Violations: map[records.Kind]int{}, shown: map[records.Kind][]records.Violation{},
 	}
 }
@@ -172,7 +177,7 @@ func (r *Report) WriteMarkdown(path string) error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Torture, seed %d, %.0f s: %s\n\n", r.Seed, r.Seconds, conclusion)
-	fmt.Fprintf(&b, "`make long SUITE=torture DURATION=%.0f SEED=%d%s`, %s, skiff %s, %d CPUs.\n\n", r.Seconds, r.Seed, r.asked, r.began.UTC().Format(time.RFC3339), r.Version, r.CPUs)
+	fmt.Fprintf(&b, "`make long SUITE=%s DURATION=%.0f SEED=%d%s`, %s, skiff %s, %d CPUs.\n\n", r.suite, r.Seconds, r.Seed, r.asked, r.began.UTC().Format(time.RFC3339), r.Version, r.CPUs)
 	fmt.Fprintf(&b, "```json\n%s\n```\n\n", r.Summary())
 	if !r.OK() {
 		fmt.Fprintf(&b, "```\n%s```\n\n", r.Shown())

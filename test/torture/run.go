@@ -51,6 +51,11 @@ type Options struct {
 	Secure bool
 	// Durable gives the topic flush.messages=1, so that it must also survive a Blackout.
 	Durable bool
+	// Transactions adds the workload, the proxy and the checker of package transactions. It excludes Secure,
+	// PreviousLevelFor, Blackhole and CutLink, because the proxy reads all requests and hides their senders.
+	Transactions bool
+	// Required lists keys of Report.Faults. A run with Transactions fails unless all have happened.
+	Required []string
 	// Binary and Set are for the cluster, see harness.Options.
 	Binary string
 	Set    []string
@@ -78,6 +83,9 @@ type run struct {
 // be set up.
 func Run(t testing.TB, o Options) *Report {
 	t.Helper()
+	if o.Transactions {
+		o.slowdown = transactionSlowdown
+	}
 	r := &run{stage: stage{t: t}, options: o, report: newReport(o)}
 	r.prepare()
 	t.Cleanup(r.close)
@@ -91,6 +99,10 @@ func (r *run) prepare() {
 	r.t.Helper()
 	o := r.options
 	r.startCluster()
+	var txns *transactional
+	if o.Transactions {
+		txns = r.startTransactions()
+	}
 	seeds, admin, log := r.cluster.BootstrapServers(), r.cluster.KafkaOptions(), r.report.note(r.t.Logf)
 	for _, topic := range probed {
 		r.must(topic.create(r.t.Context(), seeds, o.Durable, admin...))
@@ -104,6 +116,7 @@ func (r *run) prepare() {
 	client := probeClient(append(admin, kgo.SeedBrokers(seeds...)))
 	r.examiner = newExaminer(&prober{round: client.round}, r.doctor(harness.Binary(r.t), o.Secure), log)
 	r.nemesis = newNemesis(r.system, r.work, r.examiner, log)
+	r.nemesis.transactions = txns
 }
 
 // startCluster gives the nodes disks and namespaces if a fault needs them.
@@ -125,6 +138,9 @@ func (r *run) startCluster() {
 	}
 	if o.Secure {
 		cluster.Set = slices.Concat(secureSettings, o.Set)
+	}
+	if o.Transactions {
+		cluster.Set = slices.Concat(transactionSettings, o.Set)
 	}
 	if o.PreviousLevelFor > 0 {
 		cluster.Level = previousLevel
@@ -156,7 +172,9 @@ func (r *run) possible() []Kind {
 	r.t.Helper()
 	kinds := r.options.Kinds
 	if len(kinds) == 0 {
-		kinds = slices.DeleteFunc(slices.Clone(everyKind), func(k Kind) bool { return k == Blackout && !r.options.Durable })
+		kinds = slices.DeleteFunc(slices.Clone(everyKind), func(k Kind) bool {
+			return k == Blackout && !r.options.Durable || k == Starve && !r.options.Transactions
+		})
 	}
 	for _, k := range kinds {
 		if !slices.Contains(everyKind, k) {
@@ -236,6 +254,9 @@ func (r *run) torture() {
 	}
 	r.stalled(<-rotated)
 	r.check(ctx)
+	if r.options.Transactions {
+		r.checkTransactions(ctx)
+	}
 }
 
 // inject injects all faults of the run. The cluster is healthy before and after them.
@@ -244,7 +265,9 @@ func (r *run) inject(ctx context.Context) error {
 		return err
 	}
 	var err error
-	switch schedule := NewSchedule(r.options.Seed, partitions, r.report.Kinds...); {
+	schedule := NewSchedule(r.options.Seed, partitions, r.report.Kinds...)
+	schedule.aimed = r.options.Transactions
+	switch {
 	case r.options.script != nil:
 		r.options.script(&r.stage)
 		err = errors.Join(r.examiner.awaitHealthy(ctx), r.work.awaitProgress(ctx))

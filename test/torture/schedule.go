@@ -25,6 +25,8 @@ const (
 	KillAtSyscall Kind = "kill at syscall"
 	// Strand pauses the followers of a partition, kills its leader, and then resumes the followers.
 	Strand Kind = "strand"
+	// Starve drops a broker's responses to its followers, and then kills it. It needs Options.Transactions.
+	Starve Kind = "starve"
 	// FillDisk fills the node's file system for a while.
 	FillDisk Kind = "fill disk"
 	// PowerCut ends a node and discards what it has not synced. The node starts again later.
@@ -40,7 +42,7 @@ const (
 )
 
 // everyKind lists all kinds of fault.
-var everyKind = []Kind{Kill, Stop, Pause, KillAtSyscall, Strand, FillDisk, PowerCut, Blackout, Isolate, Blackhole, CutLink}
+var everyKind = []Kind{Kill, Stop, Pause, KillAtSyscall, Strand, Starve, FillDisk, PowerCut, Blackout, Isolate, Blackhole, CutLink}
 
 // diskKinds lists the faults that need a disk for each node.
 var diskKinds = []Kind{FillDisk, PowerCut, Blackout}
@@ -105,7 +107,7 @@ func (f Fault) String() string {
 		fmt.Fprintf(&b, " to node #%d of the others, %s,", f.Other, f.Way)
 	case Blackout:
 		fmt.Fprintf(&b, " and %d more", f.Brokers-1)
-	case Kill, Stop, Pause, Strand, FillDisk, PowerCut, Isolate:
+	case Kill, Stop, Pause, Strand, Starve, FillDisk, PowerCut, Isolate:
 	}
 	fmt.Fprintf(&b, " for %v", f.For)
 	return b.String()
@@ -149,6 +151,7 @@ const (
 	longFor       = 2 * diagnosisDelayMax
 	longOneIn     = 3
 	strandFor     = time.Second
+	starveFor     = 2 * time.Second // a marker is sent again after 1 s
 	restMost      = time.Second
 	overlapOneIn  = 3
 	fullISRsOneIn = 2
@@ -170,6 +173,8 @@ type Schedule struct {
 	deck       []card
 	partitions int
 	steps      int
+	// aimed makes every fault short, and lets it hit the active controller or a leader.
+	aimed bool
 	// nth counts the kills for each role and set of system calls. The first kills use n = 1, 2, 3 and so on; later ones
 	// a random n.
 	nth map[card]map[string]int
@@ -179,7 +184,7 @@ type Schedule struct {
 var allCards = []card{
 	{localcluster.Quorum, Kill}, {localcluster.Quorum, Pause}, {localcluster.Quorum, Stop}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, FillDisk},
 	{localcluster.Broker, Kill}, {localcluster.Broker, Pause}, {localcluster.Broker, Stop}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, FillDisk},
-	{localcluster.Broker, Strand},
+	{localcluster.Broker, Strand}, {localcluster.Broker, Starve},
 	{localcluster.Quorum, PowerCut}, {localcluster.Broker, PowerCut}, {localcluster.Broker, Blackout}, {localcluster.Broker, Blackout},
 	{localcluster.Quorum, Isolate}, {localcluster.Quorum, Blackhole}, {localcluster.Quorum, CutLink},
 	{localcluster.Broker, Isolate}, {localcluster.Broker, Blackhole}, {localcluster.Broker, CutLink},
@@ -208,7 +213,7 @@ func (s *Schedule) Next() Step {
 	}
 	step.AwaitFullISRs = s.rng.IntN(fullISRsOneIn) == 0
 	// The first round of the deck is short, so that a run of a minute still sees many kinds.
-	if s.steps > len(s.cards) && len(step.Faults) == 1 && first.role == localcluster.Broker && first.kind != Strand && s.rng.IntN(longOneIn) == 0 {
+	if !s.aimed && s.steps > len(s.cards) && len(step.Faults) == 1 && first.role == localcluster.Broker && first.kind != Strand && s.rng.IntN(longOneIn) == 0 {
 		step.Long, step.AwaitFullISRs, step.Faults[0].For = true, true, longFor
 	}
 	step.Rest = s.upTo(0, restMost)
@@ -243,7 +248,7 @@ func (s *Schedule) other(role string) (card, bool) {
 // fault chooses random parameters for a card.
 func (s *Schedule) fault(c card) Fault {
 	f := Fault{
-		Kind: c.kind, Role: c.role, Chosen: c.kind == Strand || s.rng.IntN(3) > 0,
+		Kind: c.kind, Role: c.role, Chosen: s.aimed || c.kind == Strand || s.rng.IntN(3) > 0,
 		Partition: int32(s.rng.IntN(s.partitions)), Pick: s.rng.IntN(pickMax),
 	}
 	switch c.kind {
@@ -262,7 +267,7 @@ func (s *Schedule) fault(c card) Fault {
 	case Blackout:
 		f.Brokers = min(2+s.rng.IntN(3), pickMax) // mostly all, because only then no log is complete
 		f.For = s.upTo(0, downMost)
-	case Kill, Stop, FillDisk, PowerCut:
+	case Kill, Stop, Starve, FillDisk, PowerCut:
 		f.For = s.upTo(0, downMost)
 	}
 	return f

@@ -56,7 +56,12 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	t.Parallel()
 	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
 	t.Logf("seed %d, %v of faults; again: make long SUITE=torture SEED=%d DURATION=%.0f SECURE=%t DURABLE=%t", seed, duration(), seed, duration().Seconds(), *secure, *durable)
-	report := torture.Run(t, torture.Options{Seed: seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable})
+	conclude(t, torture.Run(t, torture.Options{Seed: seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable}))
+}
+
+// conclude writes the report, and fails the test if it has violations.
+func conclude(t *testing.T, report *torture.Report) {
+	t.Helper()
 	t.Logf("summary: %s", report.Summary())
 	if *out != "" {
 		if err := report.WriteMarkdown(*out); err != nil {
@@ -64,8 +69,25 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 		}
 	}
 	if !report.OK() {
-		t.Errorf("seed %d:\n%s", seed, report.Shown())
+		t.Errorf("seed %d:\n%s", report.Seed, report.Shown())
 	}
+}
+
+// TestTransactionsHaveNoAnomalyUnderTorture is what `make long SUITE=transactions` runs.
+func TestTransactionsHaveNoAnomalyUnderTorture(t *testing.T) {
+	t.Parallel()
+	// The short run deals both cards twice: the kill of a broker, and that of the controller.
+	o := torture.Options{
+		Seed: cmp.Or(*seed, rand.Uint64N(1_000_000)+1), For: time.Minute, StepsMax: 4, Transactions: true, Durable: *durable, Kinds: []torture.Kind{torture.Kill},
+		Required: []string{"kill, active controller", "kill, leader", "kill, transaction coordinator", "kill, group coordinator"},
+	}
+	if *seconds > 0 {
+		o.For, o.StepsMax, o.Kinds = duration(), 0, append(o.Kinds, torture.Starve, torture.Stop, torture.Pause, torture.Strand)
+	}
+	if *durable {
+		o.Kinds, o.Required = append(o.Kinds, torture.PowerCut, torture.Blackout), append(o.Required, "blackout, broker")
+	}
+	conclude(t, torture.Run(t, o))
 }
 
 func TestADurableTopicLosesNothingInAnyPowerCut(t *testing.T) {
