@@ -19,9 +19,15 @@ var units = map[string]func(result) float64{
 	"MB/s":        func(f result) float64 { return f.MBPerSecond },
 	"records/s":   func(f result) float64 { return f.RecordsPerSecond },
 	"CPU s/GB":    func(f result) float64 { return f.CPUSecondsPerGB },
+	"CPU µs each": func(f result) float64 { return f.CPUSecondsPerMillion },
 	"p50 ms":      func(f result) float64 { return f.P50Ms },
 	"p99 ms":      func(f result) float64 { return f.P99Ms },
 	"resident MB": func(f result) float64 { return f.ServerResidentMB },
+}
+
+// tables maps each command that compares runs to its rows.
+var tables = map[string][]comparison{
+	"compare": comparisons, "compare-durable": durableComparisons, "compare-transactions": transactionComparisons,
 }
 
 // comparisons are the rows of `load compare`.
@@ -46,6 +52,23 @@ var durableComparisons = []comparison{
 	{"producers-1", "p50 ms", "skiff", "durable", "at most three disk syncs more"},
 	{"beside", "p99 ms", "skiff", "durable", "at most 1.5"},
 	{"beside", "p99 ms", "skiff-100/s", "durable-100/s", "at most 1.5"},
+}
+
+// transactionComparisons are the rows of `load compare-transactions`. The runs with flush in their label flush every
+// write to __transaction_state. That is Skiff's default, and not Kafka's.
+var transactionComparisons = []comparison{
+	{"transactions-1", "records/s", "kafka", "skiff", "at least 2"},
+	{"transactions-1", "CPU µs each", "kafka", "skiff", "at most 0.5"},
+	{"transactions-32", "records/s", "kafka", "skiff", "at least 2"},
+	{"transactions-32", "CPU µs each", "kafka", "skiff", "at most 0.5"},
+	{"transactions-1", "records/s", "kafka-flush", "skiff-flush", "at least 2"},
+	{"transactions-1", "CPU µs each", "kafka-flush", "skiff-flush", "at most 0.5"},
+	{"transactions-32", "records/s", "kafka-flush", "skiff-flush", "at least 2"},
+	{"transactions-32", "CPU µs each", "kafka-flush", "skiff-flush", "at most 0.5"},
+	{"transactions-1", "records/s", "kafka", "skiff-flush", ""},
+	{"transactions-1", "CPU µs each", "kafka", "skiff-flush", ""},
+	{"transactions-32", "records/s", "kafka", "skiff-flush", ""},
+	{"transactions-32", "CPU µs each", "kafka", "skiff-flush", ""},
 }
 
 // compare reads the JSON lines of runs, and prints the medians and the ratio of each row. It rejects runs with failed

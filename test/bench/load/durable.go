@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -35,41 +33,18 @@ func waitingProducers(n int) workload {
 		if err != nil {
 			return nil, err
 		}
-		var clients []*kgo.Client
+		var steps []step
 		for range n {
 			client, err := l.connectedProducer(ctx, topic, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 			if err != nil {
 				return nil, err
 			}
-			clients = append(clients, client)
+			steps = append(steps, step{client, func(ctx context.Context) error {
+				return client.ProduceSync(ctx, &kgo.Record{Value: l.value[:l.recordBytes]}).FirstErr()
+			}})
 		}
-		return func(ctx context.Context) (totals, error) {
-			var running sync.WaitGroup
-			latencies, errs := make([][]time.Duration, n), make([]error, n)
-			for i, client := range clients {
-				running.Go(func() { latencies[i], errs[i] = l.sendOneByOne(ctx, client) })
-			}
-			running.Wait()
-			var m totals
-			for _, list := range latencies {
-				m.latencies = append(m.latencies, list...)
-			}
-			m.records = int64(len(m.latencies))
-			m.bytes = m.records * int64(l.recordBytes)
-			return m, errors.Join(errs...)
-		}, nil
+		return func(ctx context.Context) (totals, error) { return l.repeat(ctx, steps) }, nil
 	}
-}
-
-// sendOneByOne produces until the run ends, closes the client and returns the latency of each record.
-func (l *loader) sendOneByOne(ctx context.Context, client *kgo.Client) (latencies []time.Duration, err error) {
-	defer client.Close()
-	for began := time.Now(); time.Since(began) < l.span && err == nil; {
-		sent := time.Now()
-		err = client.ProduceSync(ctx, &kgo.Record{Value: l.value[:l.recordBytes]}).FirstErr()
-		latencies = append(latencies, time.Since(sent))
-	}
-	return latencies, err
 }
 
 // beside measures the latency workload on a topic that is never durable, while the same load goes to the main topic.

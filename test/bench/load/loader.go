@@ -76,6 +76,9 @@ var workloads = map[string]workload{
 	"producers-1":   waitingProducers(1),
 	"producers-48":  waitingProducers(48),
 	"beside":        beside,
+
+	"transactions-1":  transactions(1),
+	"transactions-32": transactions(32),
 }
 
 // loader runs workloads on one cluster.

@@ -10,6 +10,7 @@
 //	partitions-1k  is partitions with one record of 1 KiB in each batch
 //	producers-1    waits for each record before it writes the next; producers-48 has 48 such clients
 //	beside         is latency on a topic that is never durable, while the same load goes to the topic of produce
+//	transactions-1 commits transactions of one record, one after the other; transactions-32 has 32 such clients
 //
 // Examples:
 //
@@ -51,10 +52,12 @@ func main() {
 type options struct {
 	label string
 	// prefix begins the names of the topics. durable gives them flush.messages=1.
-	prefix    string
-	durable   bool
-	brokers   []string
-	processes []measure.Process
+	prefix  string
+	durable bool
+	brokers []string
+	// stateFlush is the flush.messages of __transaction_state, or empty to keep it.
+	stateFlush string
+	processes  []measure.Process
 
 	partitions, replicas int
 	recordBytes          int
@@ -71,11 +74,8 @@ type options struct {
 
 // run runs the named workloads.
 func run(ctx context.Context, args []string) error {
-	if len(args) == 1 && args[0] == "compare" {
-		return compare(os.Stdin, os.Stdout, comparisons)
-	}
-	if len(args) == 1 && args[0] == "compare-durable" {
-		return compare(os.Stdin, os.Stdout, durableComparisons)
+	if len(args) == 1 && tables[args[0]] != nil {
+		return compare(os.Stdin, os.Stdout, tables[args[0]])
 	}
 	o, names, err := parse(ctx, args)
 	if err != nil {
@@ -113,6 +113,7 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 	flags := flag.NewFlagSet("load", flag.ContinueOnError)
 	flags.StringVar(&o.label, "label", "skiff", "name of the cluster in the output")
 	flags.BoolVar(&o.durable, "durable", false, "use separate topics with flush.messages=1")
+	flags.StringVar(&o.stateFlush, "state-flush", "", "set flush.messages of __transaction_state before a workload of transactions")
 	flags.StringVar(&data, "data", "", "data directory of a running 'skiff up'; replaces -brokers and -pids")
 	flags.StringVar(&brokers, "brokers", "", "addresses of brokers, host:port,...")
 	flags.StringVar(&pids, "pids", "", "process ids of all servers, 1,2,...; their CPU time is counted")
