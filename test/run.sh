@@ -96,9 +96,10 @@ suite() {
 		build_skiff
 		go run ./test/kafka -skiff "$SKIFF_BIN" -tools "${TOOLS:-bin/tools}" -run "${RUN:-}" "${args[@]:1}"
 		;;
-	long/streams) ## run a Kafka Streams word count, and check that its repartition topic is purged (needs a JDK and mvn)
-		make --no-print-directory build
-		test/conformance/streams/run.sh bin/skiff
+	long/programs) ## run Kafka Streams, Flink, franz-go's tests and other programs with transactions (RUN; needs pip, a JDK and mvn)
+		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)
+		export SKIFF_TEST_CLIENTS
+		verbose 60m "${RUN:-.}" ./test/programs -slow
 		;;
 	long/testssl) ## scan every port of the production setup (needs testssl.sh)
 		verbose 20m TestProductionSetup ./test/security -testssl "$(command -v testssl.sh || echo testssl)"
@@ -118,6 +119,9 @@ suite() {
 		;;
 	bench/brokers) ## compare produce, consume and latency with Apache Kafka (ROUNDS=3, DURABLE=1, SHORT=1; needs java and mvn)
 		test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
+		;;
+	bench/transactions) ## compare small transactions with Apache Kafka (ROUNDS=3, SHORT=1; needs java and mvn)
+		TRANSACTIONS=1 test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
 		;;
 	bench/metadata) ## run Kafka's own metadata code and Skiff's side by side (ROUNDS=3; needs a JDK and mvn)
 		test/bench/metadata-vs-kafka.sh "${ROUNDS:-3}"

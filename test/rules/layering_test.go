@@ -117,6 +117,7 @@ var layers = []string{
 	"test/moves",
 	"test/operations",
 	"test/security",
+	"test/programs",
 	"test/rules",
 }
 
