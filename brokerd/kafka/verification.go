@@ -35,12 +35,14 @@ func (c *call) checkTransaction(req *kmsg.ProduceRequest, partitions []*produced
 		case req.TransactionID == nil:
 			return kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional id"
 		default:
-			if refusal := c.authorizeTransaction(*req.TransactionID); refusal == notAuthorized {
+			switch refusal := c.authorizeTransaction(*req.TransactionID); refusal {
+			case "":
+				first = p
+			case notAuthorized:
 				return kerr.TransactionalIDAuthorizationFailed.Code, "" // as in Kafka
-			} else if refusal != "" {
+			default:
 				return kerr.TransactionalIDAuthorizationFailed.Code, refusal
 			}
-			first = p
 		}
 	}
 	return 0, ""
