@@ -126,6 +126,12 @@ func (c *modelClient) add(p *modelPartition) {
 // write verifies and appends, like a partition leader. A TV2 batch is appended even if its client has given up.
 func (c *modelClient) write(p *modelPartition) {
 	txn, attempt, state := c.txn, c.attempt, p.producer(c.producer.id)
+	if len(state.open) > 0 && state.epoch == txn.producer.epoch { // only the first batch is verified
+		w := &modelWrite{txn: txn}
+		txn.writes, state.open = append(txn.writes, w), append(state.open, w)
+		c.inFlight, c.operation = false, nil
+		return
+	}
 	markers := state.markers
 	c.m.call(verifyRequest("t", c.producer, c.tv2, p.partition), 0, func(r kmsg.Response) {
 		awaited := c.attempt == attempt && !c.stopped
