@@ -74,10 +74,11 @@ func (s *Transactions) serveAdditions(e *entry) {
 			s.reply(w.call, s.success(w.call.Request, st.current()))
 			continue
 		}
-		switch all := union(next.partitions, w.partitions); {
+		all := union(next.partitions, w.partitions)
+		switch growth := len(all) - len(st.partitions); {
 		case recordBytes(e.id, all) > recordBytesMax:
 			s.refuse(w.call, kerr.TransactionAbortable)
-		case len(all) > len(st.partitions) && !s.cfg.Budget.Allows(Work, busyBytes+partitionBytes*(len(all)-len(st.partitions))):
+		case (growth > 0 || st.phase != ongoing) && !s.cfg.Budget.Allows(Work, busyBytes+partitionBytes*growth):
 			s.refuse(w.call, kerr.CoordinatorNotAvailable)
 		default:
 			next.partitions = all

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -97,7 +98,7 @@ func (w *world) renderResponse(r machine.Reply) string {
 			parts = append(parts, fmt.Sprint(t.TransactionalID, " ", t.ProducerID, " ", t.TransactionState))
 		}
 	}
-	return strings.Join(parts, ", ")
+	return cmp.Or(strings.Join(parts, ", "), "no partitions")
 }
 
 func withProducer(code int16, p producer) string {
