@@ -47,5 +47,10 @@ func (v *Values) groupProtocol() GroupProtocol {
 	for _, name := range v.list("group.consumer.assignors") {
 		p.Assignors = append(p.Assignors, assignorNames[name])
 	}
+	for _, name := range v.list("group.coordinator.rebalance.protocols") {
+		if strings.EqualFold(name, "share") || strings.EqualFold(name, "streams") {
+			v.warnings = append(v.warnings, "group.coordinator.rebalance.protocols has "+name+", which has no effect: Skiff serves only classic and consumer")
+		}
+	}
 	return p
 }

@@ -143,6 +143,21 @@ func TestOversizedHeartbeatsAreRefused(t *testing.T) {
 	}
 }
 
+// Every record repeats the group id. Without a limit, the removal of all members could never be written.
+func TestLongIDsLimitAGroup(t *testing.T) {
+	w := newWorld(t)
+	id := strings.Repeat("g", 1<<15-1)
+	for i := range 100 {
+		if resp := w.beat(joinBeat(id, fmt.Sprint("m", i))); resp.ErrorCode != 0 {
+			if resp.ErrorCode != kerr.GroupMaxSizeReached.Code || i != 85 {
+				t.Fatalf("member %d gets %+v", i, resp)
+			}
+			return
+		}
+	}
+	t.Fatal("the group has no limit")
+}
+
 // A malformed record is skipped during loading. Whichever one it is, the members must get all partitions again.
 func TestAGroupRecoversFromAnyMissingRecord(t *testing.T) {
 	whole := newFleet(t)

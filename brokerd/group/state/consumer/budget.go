@@ -7,6 +7,9 @@ import (
 const (
 	// profileBytesMax bounds the subscription and the protocols of one member.
 	profileBytesMax = 4 << 20
+	// keysBytesMax bounds the ids in the record keys of a group. One write can have all of them, for example when every
+	// member expires, and it must fit into a record batch. Only ids of hundreds of bytes reach this limit.
+	keysBytesMax = 8 << 20
 	// MemberOverhead estimates the structs and map entries of a member. It includes one group, because each member can
 	// create its own.
 	MemberOverhead = 2 << 10
@@ -37,6 +40,11 @@ func (p *profile) bytes() int {
 // bytesOf returns the memory that the budget records for a member.
 func (g *Group) bytesOf(m *member) int {
 	return MemberOverhead + len(g.id) + len(m.id) + m.bytes() + partitionBytes*(len(m.wanted)+len(m.assigned)+len(m.revoking))
+}
+
+// hasRoomForKeys reports whether the group stays within keysBytesMax with one more member. Each member has three records.
+func (g *Group) hasRoomForKeys(id string) bool {
+	return 3*((len(g.members)+1)*len(g.id)+g.idBytes+len(id)) <= keysBytesMax
 }
 
 // checkBudget rejects a member that needs too much memory. A member that does not grow always passes, so existing groups

@@ -31,6 +31,8 @@ type Group struct {
 	// regexes, votes and protocols count the members with a regular expression, an assignor and a classic protocol.
 	regexes, votes, protocols counts[string]
 	classicMembers            int
+	// idBytes is the size of all member ids.
+	idBytes int
 
 	// The rest is not in the log. hashed is the hash of the subscribed topics in the image at hashedAt, or at no image if
 	// that is -1.
@@ -207,7 +209,7 @@ func (g *Group) setMember(c change) (old value) {
 	m := g.members[c.name]
 	if m == nil {
 		m = &member{id: c.name, profile: noProfile, target: noTarget, assignment: noAssignment}
-		g.members[m.id] = m
+		g.members[m.id], g.idBytes = m, g.idBytes+len(m.id)
 	}
 	switch c.kind { //nolint:exhaustive // set handles the other kinds
 	case profileKey:
@@ -223,6 +225,7 @@ func (g *Group) setMember(c change) (old value) {
 	}
 	if m.profile == noProfile && m.target == noTarget && m.assignment == noAssignment {
 		delete(g.members, m.id)
+		g.idBytes -= len(m.id)
 	}
 	return old
 }

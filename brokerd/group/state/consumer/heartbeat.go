@@ -194,6 +194,9 @@ func (d *Draft) admits(old member, id string, p *profile) *Refusal {
 	if old.id == "" && len(d.g.members) >= d.env.MembersMax {
 		return refuse(kerr.GroupMaxSizeReached, "the group has %d members, which is the limit; raise group.consumer.max.size", len(d.g.members))
 	}
+	if len(id) > len(old.id) && !d.g.hasRoomForKeys(id) {
+		return refuse(kerr.GroupMaxSizeReached, "the ids of the group and its %d members are too long for more members; use shorter ids", len(d.g.members))
+	}
 	if p.regex != old.regex && p.regex != "" {
 		if refusal := checkRegex(p.regex); refusal != nil {
 			return refusal

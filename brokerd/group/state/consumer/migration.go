@@ -41,6 +41,9 @@ func (d *Draft) Upgrade(classic ClassicGroup) *Refusal {
 	}
 	epoch := max(classic.Generation, firstEpoch)
 	for _, m := range classic.Members {
+		if !d.g.hasRoomForKeys(m.ID) {
+			return cannot("its ids are too long for so many members. Use shorter ids.")
+		}
 		chosen := slices.IndexFunc(m.Protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return p.Name == classic.Protocol })
 		p, _, wellFormed := classicProfile(m.Protocols, max(0, chosen))
 		var last kmsg.ConsumerMemberAssignment
