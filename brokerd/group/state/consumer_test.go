@@ -64,7 +64,7 @@ func TestTheCostOfAHeartbeatDoesNotGrowWithTheGroup(t *testing.T) {
 }
 
 func BenchmarkConsumerHeartbeat(b *testing.B) {
-	for _, members := range []int{10, 1000, 10_000} {
+	for _, members := range []int{10, 1000, 4000} {
 		b.Run(fmt.Sprint(members), func(b *testing.B) {
 			w := largeGroup(b, members)
 			c := &machine.Call{Request: plainBeat("g", "m1", w.generations["m1"]), ClientID: "m1", Host: "/10.0.0.1"}
