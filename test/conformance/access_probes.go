@@ -40,7 +40,7 @@ func v(versions ...int16) []int16 { return versions }
 
 // Probes returns the requests of the comparison, in order.
 func Probes() []Probe {
-	return slices.Concat(readProbes(), clusterProbes(), securityProbes(), groupProbes(), transactionProbes(), writeProbes())
+	return slices.Concat(readProbes(), clusterProbes(), securityProbes(), groupProbes(), consumerProbes(), transactionProbes(), writeProbes())
 }
 
 // fetchedPartition sets the defaults of Fetch, because JSON leaves zeros in list items.
@@ -141,6 +141,22 @@ func groupProbes() []Probe {
 		Probe{kmsg.DeleteGroups, "", v(0, 3), `"Groups":` + eachName(`"@"`)},
 		Probe{kmsg.OffsetCommit, "my-known", v(2, 8), `"Group":"my-known",` + eachTopic(committedTopic)},
 		Probe{kmsg.OffsetCommit, "my-missing", v(8), `"Group":"my-missing",` + eachTopic(committedTopic)},
+	)
+}
+
+// consumerProbes make one KIP-848 group for each topic. All users join as the same member, so a repeat changes nothing.
+func consumerProbes() []Probe {
+	var probes []Probe
+	for _, topic := range []string{"my-known", "my-missing", "other"} {
+		probes = append(probes, Probe{kmsg.ConsumerGroupHeartbeat, topic, v(0, 1),
+			`"Group":"my-readers-of-` + topic + `","MemberID":"m","RebalanceTimeoutMillis":30000,"Topics":[],"SubscribedTopicNames":["` + topic + `"]`})
+	}
+	return append(probes,
+		Probe{kmsg.ConsumerGroupDescribe, "of consumer groups", v(0, 1), `"IncludeAuthorizedOperations":true,"Groups":` + eachName(`"my-readers-of-@"`)},
+		Probe{kmsg.ConsumerGroupDescribe, "of other groups", v(1), `"Groups":` + eachName(`"@"`)},
+		Probe{kmsg.OffsetCommit, "by id", v(10), `"Group":"my-known",` + eachTopic(`{"TopicID":${@},"Partitions":[{"Offset":1}]}`)},
+		Probe{kmsg.OffsetFetch, "by id", v(10), `"Groups":[{"Group":"my-known",` + eachTopic(`{"TopicID":${@},"Partitions":[0]}`) + `}]`},
+		Probe{kmsg.OffsetFetch, "of all topic ids", v(10), `"Groups":` + eachName(`{"Group":"@"}`)},
 	)
 }
 

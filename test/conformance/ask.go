@@ -40,7 +40,7 @@ type Waiter func(ctx context.Context) error
 func Ask(ctx context.Context, seeds []string, waitForBrokers Waiter) ([]Answer, error) {
 	versions := kversion.V4_1_0()
 	for _, key := range []int16{kmsg.OffsetCommit.Int16(), kmsg.OffsetFetch.Int16()} {
-		versions.SetMaxKeyVersion(key, 8) // later versions belong to KIP-848
+		versions.SetMaxKeyVersion(key, 8) // the steps name topics, and one needs a version without member epochs
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.MaxVersions(versions))
 	if err != nil {

@@ -30,7 +30,7 @@ func Steps() []Step {
 	var all []Step
 	for _, part := range [][]Step{
 		createTopics(), describeConfigs(), alterConfigs(), compaction(), createPartitions(), electLeaders(),
-		reassign(), quotas(), describe(), features(), security(), mutationQuota(), deleteTopics(), groups(), transactions(),
+		reassign(), quotas(), describe(), features(), security(), mutationQuota(), deleteTopics(), groups(), transactions(), consumers(),
 	} {
 		all = append(all, part...)
 	}
