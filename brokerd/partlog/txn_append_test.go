@@ -2,6 +2,7 @@ package partlog_test
 
 import (
 	"errors"
+	"math"
 	"testing"
 	"time"
 
@@ -175,9 +176,28 @@ func TestAVerificationEndsWithItsEntry(t *testing.T) {
 func TestAVerificationBelongsToItsEpochs(t *testing.T) {
 	runAsLeader(t, map[string]func(*leaderOf){
 		"a fenced producer does not disturb its successor": func(x *leaderOf) {
-			v := x.begin(tv1(1, 0)).Confirmed(5)
-			x.produce(tv1(0, 0), partlog.ErrUnverified)
-			x.append(tv1(1, 0), v, nil)
+			v := x.begin(tv1(1, 7)).Confirmed(5)
+			x.append(tv1(0, 0), x.begin(tv1(0, 0)), partlog.ErrUnverified)
+			x.append(tv1(1, 7), v, nil)
+		},
+		"a forged epoch blocks no earlier or later verification": func(x *leaderOf) {
+			offsets, forged := tv1(0, recordbatch.NoSequence), tv1(math.MaxInt16, recordbatch.NoSequence)
+			earlier := x.begin(offsets).Confirmed(5)
+			x.begin(forged)
+			x.append(offsets, earlier, nil)
+			x.mark(0, 5, prepared(1), nil)
+			x.begin(forged)
+			x.produce(offsets, nil)
+		},
+		"a higher epoch does not save a verification from its marker": func(x *leaderOf) {
+			late := x.begin(tv2(0, 0)).Confirmed(5)
+			x.begin(tv2(1, 0))
+			x.mark(1, 5, preparedTV2(1), nil)
+			x.append(tv2(0, 0), late, partlog.ErrInvalidProducerEpoch)
+			late = x.begin(tv1(1, 0)).Confirmed(5)
+			x.begin(tv1(2, 0))
+			x.mark(1, 5, prepared(2), nil)
+			x.append(tv1(1, 0), late, partlog.ErrUnverified)
 		},
 		"a deposed coordinator verifies nothing": func(x *leaderOf) {
 			x.mark(0, 6, prepared(1), nil)

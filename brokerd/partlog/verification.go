@@ -31,6 +31,7 @@ type TxnWrite struct {
 //	|<---------- a marker here makes Append fail ---------->|
 type Verification struct {
 	entry            *verificationEntry
+	producerEpoch    int16
 	confirmed        bool
 	coordinatorEpoch int32
 }
@@ -44,9 +45,13 @@ func (v Verification) Confirmed(coordinatorEpoch int32) Verification {
 	return v
 }
 
-// verificationEntry is shared by the verifications of one producer epoch since the producer's last marker, like Kafka's
+// verificationEntry is shared by all verifications of a producer since its last marker, like Kafka's
 // VerificationStateEntry. Log.writer guards it.
+//
+// It is made from requests that the coordinator has not confirmed yet, and any client can name any producer. So a request
+// never replaces it. Otherwise a client of one group could keep other producers from committing their offsets.
 type verificationEntry struct {
+	// epoch is the highest producer epoch among the verifications. tv2 and lowestSequence belong to it.
 	epoch int16
 	tv2   bool
 	// lowestSequence is the lowest base sequence that was waiting for a verification.
@@ -71,24 +76,26 @@ func (l *Log) BeginVerification(w TxnWrite) (Verification, error) {
 			return Verification{}, nil
 		}
 	}
-	return Verification{entry: ps.verificationEntry(w, l.opts.Now().UnixMilli())}, nil
+	return Verification{entry: ps.verificationEntry(w, l.opts.Now().UnixMilli()), producerEpoch: w.ProducerEpoch}, nil
 }
 
 // verificationEntry returns the entry for w, and creates it if necessary.
 func (ps *producers) verificationEntry(w TxnWrite, nowMs int64) *verificationEntry {
 	e := ps.verifying[w.ProducerID]
-	switch {
-	case e != nil && w.ProducerEpoch < e.epoch:
-		// The coordinator will fence this producer. It must not replace the entry of its successor.
-		return &verificationEntry{}
-	case e == nil || w.ProducerEpoch > e.epoch:
+	if e == nil {
 		if ps.verifying == nil || len(ps.verifying) >= ps.limit {
 			ps.verifying = map[int64]*verificationEntry{} // the appends of the dropped entries verify again
 		}
 		e = &verificationEntry{epoch: w.ProducerEpoch, lowestSequence: w.BaseSequence}
 		ps.verifying[w.ProducerID] = e
 	}
-	e.tv2, e.lowestSequence, e.usedMs = w.TV2, min(e.lowestSequence, w.BaseSequence), nowMs
+	if w.ProducerEpoch > e.epoch {
+		e.epoch, e.lowestSequence = w.ProducerEpoch, w.BaseSequence
+	}
+	if w.ProducerEpoch == e.epoch {
+		e.tv2, e.lowestSequence = w.TV2, min(e.lowestSequence, w.BaseSequence)
+	}
+	e.usedMs = nowMs
 	return e
 }
 
@@ -100,7 +107,7 @@ func (ps *producers) checkTransaction(p *producer, h recordbatch.Header, v Verif
 		return fmt.Errorf("%w: producer %d sent a batch outside its open transaction", ErrInvalidTxnState, h.ProducerID)
 	case !h.IsTransactional(), open && h.ProducerEpoch == p.epoch:
 		return nil
-	case !v.confirmed || v.entry == nil || v.entry != ps.verifying[h.ProducerID] || v.entry.epoch != h.ProducerEpoch:
+	case !v.confirmed || v.entry == nil || v.entry != ps.verifying[h.ProducerID] || v.producerEpoch != h.ProducerEpoch:
 		return fmt.Errorf("%w: producer %d in epoch %d", ErrUnverified, h.ProducerID, h.ProducerEpoch)
 	case p != nil && p.marker != nil && v.coordinatorEpoch < p.marker.coordinatorEpoch:
 		return fmt.Errorf("%w: producer %d was verified in coordinator epoch %d, the log has %d",
