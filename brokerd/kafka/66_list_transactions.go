@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -21,9 +20,6 @@ var listTransactionsAPI = api{
 }
 
 func (s *Server) listTransactions(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) (kmsg.Response, error) {
-	resp := s.config.Transactions.List(ctx, req)
-	resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-		return !c.rights.Visible(authorizer.Describe, authorizer.TransactionalID(t.TransactionalID))
-	})
-	return resp, nil
+	visible := func(id string) bool { return c.rights.Visible(authorizer.Describe, authorizer.TransactionalID(id)) }
+	return s.config.Transactions.List(ctx, req, visible), nil
 }

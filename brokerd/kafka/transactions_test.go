@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -19,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/txn/state"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/wire"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
 // addTransactions gives a test server a coordinator whose markers succeed at once. Package brokerdtest has the tests with
@@ -101,6 +103,34 @@ func TestProduceRefusesInvalidTransactions(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
 		}
 	}
+}
+
+// The rights must be checked for an id that the pattern does not match, because they come first.
+func TestListTransactionsHidesIDsFromItsPattern(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, withStoredLevel3)
+		ts.controller.reserve = func(context.Context, *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
+			return &controllerv1.ReserveProducerIDsResponse{Count: 10}, nil
+		}
+		ts.setImage(withTopic(t, ts.image(), fsm.TransactionsTopic, 9, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+		synctest.Wait()
+		ids := []string{"app-hidden", "app-visible", "other"}
+		for _, id := range ids {
+			req := &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}
+			if code := ask[*kmsg.InitProducerIDResponse](t, ts, req, 4).ErrorCode; code != 0 {
+				t.Fatalf("%s: %v", id, kerr.ErrorForCode(code))
+			}
+		}
+		var checked []string
+		req := &kmsg.ListTransactionsRequest{DurationFilterMillis: -1, TransactionalIDPattern: kmsg.StringPtr("app-.*")}
+		listed := ts.config.Transactions.List(t.Context(), req, func(id string) bool {
+			checked = append(checked, id)
+			return id != "app-hidden"
+		}).TransactionStates
+		if !slices.Equal(checked, ids) || len(listed) != 1 || listed[0].TransactionalID != "app-visible" {
+			t.Errorf("checked the rights to %q, and listed %+v", checked, listed)
+		}
+	})
 }
 
 // Producers wait for the verifications and markers of brokers, so a default quota must not delay those.

@@ -130,8 +130,9 @@ func (c *Coordinator) Verify(ctx context.Context, v state.Verification) state.Ve
 	return c.Handle(ctx, v.TransactionalID, machine.Call{Request: &state.VerifyRequest{Verification: v}}).(*state.VerifyResponse).Verdict
 }
 
-// List lists the ids that this broker coordinates.
-func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsRequest) *kmsg.ListTransactionsResponse {
+// List lists the ids that this broker coordinates and that are visible to the client. The pattern never runs on a hidden
+// id, because a slow pattern would reveal the id by the time that it takes.
+func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsRequest, visible func(id string) bool) *kmsg.ListTransactionsResponse {
 	all := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	pattern, ok := compilePattern(req.TransactionalIDPattern)
 	if !ok {
@@ -154,7 +155,7 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsReques
 			if ctx.Err() != nil {
 				return state.Refuse(req, kerr.CoordinatorNotAvailable).(*kmsg.ListTransactionsResponse)
 			}
-			if pattern == nil || matchesAll(pattern, t.TransactionalID) {
+			if visible(t.TransactionalID) && (pattern == nil || matchesAll(pattern, t.TransactionalID)) {
 				all.TransactionStates = append(all.TransactionStates, t)
 			}
 		}

@@ -25,7 +25,7 @@ func TestListValidatesItsFilters(t *testing.T) {
 	for pattern, valid := range map[string]bool{
 		"": true, "(": false, strings.Repeat("x", patternLengthMax): true, strings.Repeat("x", patternLengthMax+1): false,
 	} {
-		resp := c.List(t.Context(), &kmsg.ListTransactionsRequest{TransactionalIDPattern: &pattern, StateFilters: []string{"Dead", "Open"}})
+		resp := c.List(t.Context(), &kmsg.ListTransactionsRequest{TransactionalIDPattern: &pattern, StateFilters: []string{"Dead", "Open"}}, nil)
 		if valid != (resp.ErrorCode != kerr.InvalidRegularExpression.Code) || valid && !slices.Equal(resp.UnknownStateFilters, []string{"Open"}) {
 			t.Errorf("%.10q: %+v", pattern, resp)
 		}

@@ -30,7 +30,7 @@ const (
 // ErrMalformed is returned for a record that cannot be decoded.
 var ErrMalformed = errors.New("malformed record in __transaction_state")
 
-// byTopic yields the name and the partition numbers of each topic in a sorted list, with the topic's first partition.
+// byTopic splits a sorted list by topic. It yields each topic's first partition, and the numbers of all its partitions.
 func byTopic(partitions []partition) iter.Seq2[partition, []int32] {
 	return func(yield func(partition, []int32) bool) {
 		numbers := make([]int32, len(partitions))
