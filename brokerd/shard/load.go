@@ -110,8 +110,7 @@ func (l *Loader) loadBatch(b []byte) error {
 	}
 	switch {
 	case h.IsMarker():
-		var m recordbatch.Marker
-		if m, err = recordbatch.ParseMarker(b); err == nil {
+		if m, invalid := recordbatch.ParseMarker(b); invalid == nil { // any other control batch ends nothing, as in partlog
 			txn = &machine.Transaction{ProducerID: m.ProducerID, ProducerEpoch: m.ProducerEpoch, Marker: true, Commit: m.Commit}
 			l.loadRecord(machine.Stored{Offset: h.BaseOffset, Transaction: txn})
 		}
