@@ -257,6 +257,9 @@ func (c *txnChecker) checkKnown(id fsm.PartitionID, producer int64) {
 
 // read filters the response to a read_committed fetch as clients do, and checks that exactly the committed records
 // remain (I25). It returns the next offset.
+//
+// A marker counts once any high watermark has passed it. A leader that restarts from an old checkpoint can have a lower
+// high watermark, and still know that the marker was replicated.
 func (c *txnChecker) read(h *hosted, offset int64, res replica.FetchResult) int64 {
 	if c.void() || c.s.check.parts[h.id] == nil {
 		return offset
@@ -272,7 +275,7 @@ func (c *txnChecker) read(h *hosted, offset int64, res replica.FetchResult) int6
 		got := outcomeOf(batch.IsControl() || !skipped[batch.ProducerID])
 		if r.Offset != offset || offset >= int64(len(records)) {
 			c.fail(25, "%s returns offset %d instead of %d, with high watermark %d", h, r.Offset, offset, res.HighWatermark)
-		} else if want := records[offset].outcomeBelow(res.HighWatermark); got != want {
+		} else if want := records[offset].outcome; got != want {
 			c.fail(25, "%s returns the record at %d as %v, but it is %v; aborted are %v", h, offset, got, want, res.Aborted)
 		}
 		offset = r.Offset + 1
