@@ -83,11 +83,12 @@ func (k *rack) next(epoch int) (int32, bool) {
 }
 
 // newPlacer uses every broker that accepts new replicas and is not shutting down. Fenced brokers come last within their
-// rack. They are included so that topics can be created with the full replication factor during a restart.
+// rack. They are included so that topics can be created with the full replication factor during a restart. That
+// includes a broker whose controlled shutdown is over: it keeps the flag until it registers again.
 func newPlacer(img *fsm.Image, rnd *rand.Rand) *placer {
 	p := &placer{rand: rnd}
 	for b := range img.Brokers() { // in id order, so the result is deterministic
-		if b.InControlledShutdown || !b.AcceptsReplicas() {
+		if b.InControlledShutdown && !b.Fenced || !b.AcceptsReplicas() {
 			continue
 		}
 		k := p.rackOf(b)
