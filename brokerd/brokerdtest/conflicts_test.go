@@ -50,5 +50,9 @@ func TestFindCoordinatorSaysWhyTheOffsetsTopicIsMissing(t *testing.T) {
 		if got := *resp.Coordinators[0].ErrorMessage; !strings.Contains(got, "lower offsets.topic.replication.factor") {
 			t.Errorf("the error is %q", got)
 		}
+		begun := time.Now()
+		if _, err := req.RequestWith(t.Context(), c.Client().Broker(1)); err != nil || time.Since(begun) < 100*time.Millisecond {
+			t.Errorf("a retry was not slowed down: %v after %s", err, time.Since(begun))
+		}
 	})
 }

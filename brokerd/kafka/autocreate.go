@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -18,6 +19,9 @@ const (
 	autoCreateTimeout = 15 * time.Second
 	// autoCreateWait is the longest time that a request waits for an auto-created topic.
 	autoCreateWait = 5 * time.Second
+	// refusalPause prolongs a refused attempt to create an internal topic. Java's admin client repeats FindCoordinator
+	// without a pause, and each attempt is a request to the controller.
+	refusalPause = 100 * time.Millisecond
 )
 
 // autoCreator creates topics in the background, with at most one attempt in flight per name (Kafka's
@@ -97,6 +101,9 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
 			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", e.GetMessage())
+			if isInternalTopic(t.GetName()) {
+				sleep.For(ctx, refusalPause)
+			}
 		}
 	}
 }
