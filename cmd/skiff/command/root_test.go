@@ -87,6 +87,7 @@ func TestFlagErrorsAreForPeople(t *testing.T) {
 		`--max-lifetime "long": want a duration such as`:           {"token", "create", "--max-lifetime", "long"},
 		"--partitions 10001: one request can create at most 10000": {"topic", "create", "x", "--partitions", "10001"},
 		"cannot start at level 1":                                  {"quorum", "init", "--voters", "101@127.0.0.1:1", "--level", "1"},
+		"invalid --cluster-id":                                     {"quorum", "init", "--voters", "101@127.0.0.1:1", "--cluster-id", "test-cluster"},
 		`"reed" is not a valid ACL operation`:                      {"acl", "create", "--topic", "x", "--allow-principal", "User:a", "--operation", "reed"},
 		"--to-offset -1: the offset must not be negative":          {"group", "reset", "readers", "--to-offset=-1"},
 		"want one reset target, got 2":                             {"group", "reset", "readers", "--to-earliest", "--to-latest"},
