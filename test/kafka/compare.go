@@ -24,7 +24,7 @@ func (l list) explain(r result) (cause, error) {
 	entries := l.matching(r.Test)
 	switch {
 	case r.Status == crashed:
-		return cause{}, errors.New("Skiff crashed: " + r.Failure)
+		return cause{}, errors.New("crashed a process of Skiff: " + r.Failure)
 	case r.Status == passed && len(entries) > 0:
 		return cause{}, fmt.Errorf("passed, but line %d of the list names it", entries[0].line)
 	case r.Status == irrelevant && len(entries) > 0 && !entries[0].notRun:
@@ -81,8 +81,9 @@ func (rep report) print(w io.Writer) {
 		fmt.Fprintln(w, "UNEXPECTED", line)
 	}
 	notRun := rep.count(func(c cause) bool { return c.notRun })
-	fmt.Fprintf(w, "%d passed (%d flaky), %d known failures, %d listed as not run, %d tested no server, %d unexpected, %d without a result\n",
-		rep.passed, len(rep.flaky), rep.count(func(c cause) bool { return !c.notRun }), notRun, rep.irrelevant, len(rep.problems), rep.missing)
+	known := rep.count(func(c cause) bool { return !c.notRun })
+	fmt.Fprintf(w, "%d passed (%d flaky), %d known failures, %d listed as not run, ", rep.passed, len(rep.flaky), known, notRun)
+	fmt.Fprintf(w, "%d tested no server, %d unexpected, %d without a result\n", rep.irrelevant, len(rep.problems), rep.missing)
 }
 
 // count returns the number of tests with the selected causes.

@@ -59,7 +59,7 @@
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId> <artifactId>kafka-group-coordinator</artifactId>
-      <version>${kafka}</version> <classifier>test</classifier>
+      <version>${kafka}</version> <classifier>test-fixtures</classifier>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId> <artifactId>kafka-streams</artifactId>

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +15,9 @@ import (
 	"syscall"
 	"time"
 )
+
+// startInterval spreads the starts of JVMs. Each needs a core for seconds, and could make running tests time out.
+const startInterval = 2 * time.Second
 
 // apiRow matches a row of docs/use/protocol.md, with the API key and the newest version.
 var apiRow = regexp.MustCompile(`(?m)^\| (\d+) \| \w+ \| (?:\d+ to )?(\d+) \|`)
@@ -26,14 +30,21 @@ type pool struct {
 	scratch string
 	limit   time.Duration
 
-	mu   sync.Mutex // guards idle
-	idle []*jvm
+	mu        sync.Mutex // guards the following
+	idle      []*jvm
+	nextStart time.Time
 }
 
 func newPool(o options, java []string) (*pool, error) {
-	p := &pool{java: java, build: "kafka", logs: filepath.Join(o.out, "logs"), limit: o.limit}
+	// The JVMs run in the scratch directory, because some tests create files in their working directory.
+	logs, logsErr := filepath.Abs(filepath.Join(o.out, "logs"))
+	skiff, skiffErr := filepath.Abs(o.skiff)
+	if err := errors.Join(logsErr, skiffErr); err != nil {
+		return nil, err
+	}
+	p := &pool{java: java, build: "kafka", logs: logs, limit: o.limit}
 	if !o.control {
-		if err := p.useSkiff(o.skiff); err != nil {
+		if err := p.useSkiff(skiff); err != nil {
 			return nil, err
 		}
 	}
@@ -88,13 +99,17 @@ func (p *pool) run(ctx context.Context, t test) (result, error) {
 
 func (p *pool) take() (*jvm, error) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.idle) == 0 {
-		return startJVM(append(slices.Clone(p.java), "-Djava.io.tmpdir="+p.scratch, "shim.Runner"), filepath.Join(p.logs, "jvm.log"))
+	if last := len(p.idle) - 1; last >= 0 {
+		defer p.mu.Unlock()
+		j := p.idle[last]
+		p.idle = p.idle[:last]
+		return j, nil
 	}
-	j := p.idle[len(p.idle)-1]
-	p.idle = p.idle[:len(p.idle)-1]
-	return j, nil
+	wait := max(0, time.Until(p.nextStart))
+	p.nextStart = time.Now().Add(wait + startInterval)
+	p.mu.Unlock()
+	time.Sleep(wait)
+	return p.start()
 }
 
 func (p *pool) release(j *jvm, usable bool) {
@@ -136,14 +151,14 @@ type jvm struct {
 	responses *json.Decoder
 }
 
-func startJVM(args []string, logPath string) (*jvm, error) {
-	log, err := os.OpenFile(logPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+func (p *pool) start() (*jvm, error) {
+	log, err := os.OpenFile(filepath.Join(p.logs, "jvm.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
-	cmd := exec.Command("java", args...)
-	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Setpgid: true}
+	cmd := exec.Command("java", append(slices.Clone(p.java), "-Djava.io.tmpdir="+p.scratch, "shim.Runner")...)
+	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = p.scratch, log, &syscall.SysProcAttr{Setpgid: true}
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

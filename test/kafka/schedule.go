@@ -14,8 +14,8 @@ const (
 	// busyTime is how long a test counts as one that uses the CPU. A longer one mostly waits for timers, so another
 	// test may start beside it.
 	busyTime = 8 * time.Second
-	// jvmsPerBusyTest limits the memory that waiting tests hold.
-	jvmsPerBusyTest = 3
+	// jvmsPerBusyTest limits the waiting tests, which still hold memory and use some CPU.
+	jvmsPerBusyTest = 2
 )
 
 // runTests runs the selected tests, then repeats those that failed unexpectedly. It returns the last result of each.

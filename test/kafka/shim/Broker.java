@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import kafka.network.SocketServer;
+import kafka.raft.KafkaRaftManager;
 import kafka.server.BrokerServer;
 import kafka.server.KafkaApis;
 import kafka.server.ReplicaManager;
@@ -31,7 +32,8 @@ import org.apache.kafka.storage.internals.log.LogManager;
  */
 final class Broker extends Server {
     /** The harness has formatted the log directories for Kafka. Skiff refuses a directory with these files. */
-    private static final List<String> KAFKA_FILES = List.of("meta.properties", "bootstrap.checkpoint", "__cluster_metadata-0");
+    private static final List<String> KAFKA_FILES =
+        List.of("meta.properties", "bootstrap.checkpoint", "__cluster_metadata-0");
 
     private static final Map<String, String> OFFSETS_TOPIC_CONFIGS =
         Map.of("cleanup.policy", "compact", "compression.type", "producer", "segment.bytes", "104857600");
@@ -63,7 +65,9 @@ final class Broker extends Server {
             case "metadataCache" -> Facade.of(KRaftMetadataCache.class, metadata);
             case "replicaManager" -> Facade.of(ReplicaManager.class, replicas::replicaManager);
             case "logManager" -> Facade.of(LogManager.class, replicas::logManager);
-            case "groupCoordinator" -> Facade.of(GroupCoordinator.class, "groupMetadataTopicConfigs", OFFSETS_TOPIC_CONFIGS);
+            case "groupCoordinator" ->
+                Facade.of(GroupCoordinator.class, "groupMetadataTopicConfigs", OFFSETS_TOPIC_CONFIGS);
+            case "transactionCoordinator" -> Transactions.coordinator(this);
             case "authorizerPlugin" -> Security.authorizer(this, () -> this);
             case "credentialProvider" -> Security.credentials(this);
             case "tokenCache" -> Security.tokens(this);
@@ -86,6 +90,9 @@ final class Broker extends Server {
                 Utils.delete(new File(directory, file));
             }
         }
+        if (!cluster.hasConsumerGroups) {
+            settings.put("group.coordinator.rebalance.protocols", "classic");
+        }
         launch("brokerd", "/readyz");
         return null;
     }
@@ -105,9 +112,15 @@ final class Broker extends Server {
     private Object sharedServer(String method, Object[] args) throws Exception {
         return switch (method) {
             case "loader" -> Facade.of(MetadataLoader.class, "lastAppliedOffset", metadataOffset());
-            case "raftManager", "snapshotEmitter", "controllerServerMetrics" -> UNKNOWN;
+            case "raftManager" -> Facade.of(KafkaRaftManager.class, this::raftManager);
+            case "snapshotEmitter", "controllerServerMetrics" -> UNKNOWN;
             default -> Hooks.ORIGINAL;
         };
+    }
+
+    /** A broker of Skiff is no member of the Raft quorum. Tests only ask it whether the quorum has a leader. */
+    private Object raftManager(String method, Object[] args) throws Exception {
+        return method.equals("client") ? cluster.quorum.values().iterator().next().raftManager(method, args) : UNKNOWN;
     }
 
     private Object socketServer(String method, Object[] args) throws Exception {
@@ -128,6 +141,7 @@ final class Broker extends Server {
     }
 
     private boolean serves(ApiKeys api) throws IOException {
-        return ask(new ApiVersionsRequest.Builder().build((short) 3), ApiVersionsResponse.class).apiVersion(api.id) != null;
+        return ask(new ApiVersionsRequest.Builder().build((short) 3), ApiVersionsResponse.class)
+            .apiVersion(api.id) != null;
     }
 }

@@ -16,6 +16,8 @@ final class Cluster {
     final String id;
     final Map<Integer, QuorumNode> quorum = new ConcurrentHashMap<>();
     final Map<Integer, Broker> brokers = new ConcurrentHashMap<>();
+    /** Skiff cannot lower group.version. If a test does, its brokers get the setting with the same effect. */
+    volatile boolean hasConsumerGroups = true;
     private boolean initialised;
 
     Cluster(String id) {
@@ -47,7 +49,8 @@ final class Cluster {
             if (!user.matches()) {
                 throw new IllegalArgumentException("cannot parse the SCRAM user " + argument);
             }
-            skiff(user.group(3), "user", "set", user.group(2), "--mechanism", user.group(1), "--controllers", quorumAddresses());
+            skiff(user.group(3), "user", "set", user.group(2), "--mechanism", user.group(1),
+                "--controllers", quorumAddresses());
         }
         initialised = true;
     }

@@ -49,6 +49,7 @@ public final class Hooks {
             case "highestSupportedVersion" -> newestVersion((ApiMessageType) self);
             case "finalizedFeatures" -> features((NodeApiVersions) self);
             case "failNotEqual" -> onlyWordingDiffers(args[0], args[1]) ? null : ORIGINAL;
+            case "totalMetricValue" -> Meters.total(args[0], (String) args[1]);
             case "setScramArguments" -> rememberUsers((List<?>) args[0]);
             default -> throw new IllegalArgumentException("no hook for " + method);
         };

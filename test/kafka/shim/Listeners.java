@@ -45,8 +45,20 @@ final class Listeners {
         return endpoint.port() > 0 ? endpoint.port() : broker.port(endpoint.listener());
     }
 
+    /** As in Kafka, an advertised port of 0 stands for the bound one. */
+    private String advertised(Endpoint bound) {
+        return CollectionConverters.asJava(broker.config.effectiveAdvertisedBrokerListeners()).stream()
+            .filter(endpoint -> endpoint.listener().equals(bound.listener()) && endpoint.port() > 0)
+            .map(endpoint -> endpoint.host() + ":" + endpoint.port()).findAny().orElse("localhost:" + port(bound));
+    }
+
     int ownPort() {
         return broker.port(OWN);
+    }
+
+    Map<String, Object> ownClientConfig() {
+        return Map.of("bootstrap.servers", "localhost:" + ownPort(), "security.protocol", "SASL_PLAINTEXT",
+            "sasl.mechanism", "PLAIN", "sasl.jaas.config", plainLogin(Wire.USER));
     }
 
     /** Writes the settings, and starts the relays. */
@@ -60,12 +72,12 @@ final class Listeners {
                 addBehindRelay(endpoint, user);
                 continue;
             }
-            add(endpoint.listener(), endpoint.securityProtocol(), port(endpoint), port(endpoint));
+            add(endpoint.listener(), endpoint.securityProtocol(), port(endpoint), advertised(endpoint));
             if (endpoint.securityProtocol().name.startsWith("SASL")) {
                 copyJaas(endpoint.listener());
             }
         }
-        add(OWN, SecurityProtocol.SASL_PLAINTEXT, ownPort(), ownPort());
+        add(OWN, SecurityProtocol.SASL_PLAINTEXT, ownPort(), "localhost:" + ownPort());
         allowOnly(OWN, Wire.USER);
     }
 
@@ -76,9 +88,9 @@ final class Listeners {
         relays.clear();
     }
 
-    private void add(String name, SecurityProtocol protocol, int bound, int advertised) {
+    private void add(String name, SecurityProtocol protocol, int bound, String advertised) {
         append("listeners", name + "://localhost:" + bound);
-        append("advertised.listeners", name + "://localhost:" + advertised);
+        append("advertised.listeners", name + "://" + advertised);
         append("listener.security.protocol.map", name + ":" + protocol.name);
     }
 
@@ -90,7 +102,7 @@ final class Listeners {
     private void addBehindRelay(Endpoint endpoint, String user) throws IOException {
         int hidden = broker.port(endpoint.listener() + " behind its relay");
         relays.add(Wire.relay(port(endpoint), hidden, user));
-        add(endpoint.listener(), SecurityProtocol.SASL_PLAINTEXT, hidden, port(endpoint));
+        add(endpoint.listener(), SecurityProtocol.SASL_PLAINTEXT, hidden, advertised(endpoint));
         allowOnly(endpoint.listener(), user);
         settings.put("inter.broker.listener.name", OWN);
         settings.put("sasl.mechanism.inter.broker.protocol", "PLAIN");
@@ -98,7 +110,8 @@ final class Listeners {
 
     /** Returns the name that the test's principal builder gives the clients of a plaintext listener, or null. */
     private String builtUser(Endpoint endpoint) throws ReflectiveOperationException {
-        Class<?> type = broker.config.getClass("principal.builder.class");
+        var type = (Class<?>) broker.config.valuesWithPrefixOverride(prefix(endpoint.listener()))
+            .get("principal.builder.class");
         if (endpoint.securityProtocol() != SecurityProtocol.PLAINTEXT || type == DefaultKafkaPrincipalBuilder.class) {
             return null;
         }
@@ -112,8 +125,13 @@ final class Listeners {
 
     private void allowOnly(String listener, String user) {
         settings.put(prefix(listener) + "sasl.enabled.mechanisms", "PLAIN");
-        settings.put(prefix(listener) + "plain.sasl.jaas.config", jaas(PlainLoginModule.class.getName(),
-            Map.of("username", user, "password", Wire.PASSWORD, "user_" + user, Wire.PASSWORD)));
+        settings.put(prefix(listener) + "plain.sasl.jaas.config", plainLogin(user));
+        settings.put(prefix(listener) + "connections.max.reauth.ms", "0"); // a relay cannot log in again
+    }
+
+    private static String plainLogin(String user) {
+        return jaas(PlainLoginModule.class.getName(),
+            Map.of("username", user, "password", Wire.PASSWORD, "user_" + user, Wire.PASSWORD));
     }
 
     /** Skiff reads no JAAS file, so the server's section of this JVM becomes config keys. */

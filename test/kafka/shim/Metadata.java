@@ -45,11 +45,14 @@ final class Metadata implements Facade.Handler {
             case "hasAliveBroker" -> aliveBrokers().contains(args[0]);
             case "isBrokerFenced" -> !aliveBrokers().contains(args[0]);
             case "getAliveBrokerNodes" -> aliveBrokers().stream().map(id -> node(id, args[0])).toList();
-            case "getAliveBrokerNode" -> aliveBrokers().stream().filter(args[0]::equals).findAny().map(id -> node(id, args[1]));
+            case "getAliveBrokerNode" ->
+                aliveBrokers().stream().filter(args[0]::equals).findAny().map(id -> node(id, args[1]));
             case "getTopicId" -> topicIds().getOrDefault(args[0], Uuid.ZERO_UUID);
             case "getAllTopics" -> topicIds().keySet();
             case "topicNamesToIds" -> topicIds();
-            case "topicConfig" -> configs(ConfigResource.Type.TOPIC, (String) args[0], ConfigSource.TOPIC_CONFIG);
+            case "topicConfig" -> topicConfigs((String) args[0]);
+            case "config" -> args[0] instanceof ConfigResource resource && resource.type() == ConfigResource.Type.TOPIC
+                ? topicConfigs(resource.name()) : Facade.UNKNOWN;
             default -> Facade.UNKNOWN;
         };
     }
@@ -63,7 +66,8 @@ final class Metadata implements Facade.Handler {
     }
 
     Map<String, Uuid> topicIds() throws IOException {
-        return fetch().topics().stream().collect(Collectors.toMap(MetadataResponseTopic::name, MetadataResponseTopic::topicId));
+        return fetch().topics().stream()
+            .collect(Collectors.toMap(MetadataResponseTopic::name, MetadataResponseTopic::topicId));
     }
 
     private Optional<MetadataResponseTopic> topic(String name) throws IOException {
@@ -92,13 +96,15 @@ final class Metadata implements Facade.Handler {
         return new Node(id, "localhost", broker.cluster.brokers.get(id).listeners.port((ListenerName) listener));
     }
 
-    /** Returns the configs of a resource that come from the given source. */
-    Properties configs(ConfigResource.Type type, String name, ConfigSource source) throws IOException {
-        var resource = new DescribeConfigsResource().setResourceType(type.id()).setResourceName(name).setConfigurationKeys(null);
-        var request = new DescribeConfigsRequest.Builder(new DescribeConfigsRequestData().setResources(List.of(resource)));
+    /** Returns the configs that are set on the topic itself. */
+    private Properties topicConfigs(String name) throws IOException {
+        var resource = new DescribeConfigsResource()
+            .setResourceType(ConfigResource.Type.TOPIC.id()).setResourceName(name).setConfigurationKeys(null);
+        var request =
+            new DescribeConfigsRequest.Builder(new DescribeConfigsRequestData().setResources(List.of(resource)));
         var configs = new Properties();
         broker.ask(request.build(), DescribeConfigsResponse.class).data().results().get(0).configs().stream()
-            .filter(config -> config.configSource() == source.id())
+            .filter(config -> config.configSource() == ConfigSource.TOPIC_CONFIG.id())
             .forEach(config -> configs.put(config.name(), config.value()));
         return configs;
     }

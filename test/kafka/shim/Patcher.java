@@ -24,21 +24,28 @@ public final class Patcher extends ClassVisitor implements Opcodes {
 
     /** The classes that {@link Facade} can imitate, besides the servers and all interfaces. */
     private static final List<String> FACADES = List.of(
+        "com/yammer/metrics/core/Meter",
         "kafka/cluster/Partition",
+        "kafka/coordinator/transaction/TransactionCoordinator",
+        "kafka/coordinator/transaction/TransactionStateManager",
         "kafka/network/SocketServer",
         "kafka/raft/KafkaRaftManager",
         "kafka/server/KafkaApis",
         "kafka/server/ReplicaManager",
         "kafka/server/SharedServer",
         "org/apache/kafka/common/security/token/delegation/internals/DelegationTokenCache",
+        "org/apache/kafka/coordinator/transaction/TransactionMetadata",
         "org/apache/kafka/image/loader/MetadataLoader",
         "org/apache/kafka/metadata/KRaftMetadataCache",
+        "org/apache/kafka/raft/KafkaRaftClient",
+        "org/apache/kafka/storage/internals/log/LogCleaner",
         "org/apache/kafka/storage/internals/log/LogManager",
         "org/apache/kafka/storage/internals/log/UnifiedLog");
 
     /** The single methods that {@link Hooks#replace} may replace, by their class. */
     private static final Map<String, String> METHODS = Map.of(
         "kafka/server/QuorumTestHarness$", "verifyNoUnexpectedThreads",
+        "kafka/utils/TestUtils$", "totalMetricValue",
         "org/apache/kafka/clients/NodeApiVersions", "finalizedFeatures",
         "org/apache/kafka/common/message/ApiMessageType", "highestSupportedVersion",
         "org/apache/kafka/common/test/junit/ClusterTestExtensions", "afterEach",

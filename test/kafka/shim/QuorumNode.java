@@ -3,15 +3,20 @@ package shim;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static shim.Facade.UNKNOWN;
 
+import com.fasterxml.jackson.databind.JsonNode;
+import java.io.IOException;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.OptionalInt;
 import kafka.network.SocketServer;
 import kafka.raft.KafkaRaftManager;
 import kafka.server.ControllerServer;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.controller.Controller;
 import org.apache.kafka.controller.ResultOrError;
+import org.apache.kafka.raft.KafkaRaftClient;
+import org.apache.kafka.raft.LeaderAndEpoch;
 import org.apache.kafka.raft.LogOffsetMetadata;
 import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.test.TestUtils;
@@ -27,31 +32,33 @@ final class QuorumNode extends Server {
     final int id;
     private final ControllerServer server;
 
-    QuorumNode(ControllerServer server) {
+    QuorumNode(ControllerServer server) throws ReflectiveOperationException {
         super(server.config(), server.clusterId(), "quorum");
         this.server = server;
         id = config.nodeId() + (config.processRoles().size() > 1 ? COMBINED_ID_OFFSET : 0);
         cluster.quorum.put(id, this);
         attempt.transactionVersion = server.bootstrapMetadata().featureLevel("transaction.version");
+        cluster.hasConsumerGroups = server.bootstrapMetadata().featureLevel("group.version") > 0;
+        Facade.attach(server.sharedServer(),
+            (method, args) -> method.equals("raftManager") ? call(method, args) : Hooks.ORIGINAL);
     }
 
     String address() {
-        return "127.0.0.1:" + port("quorum");
+        return "localhost:" + port("quorum");
     }
 
     @Override
     public Object call(String method, Object[] args) throws Exception {
         return switch (method) {
-            case "config", "clusterId", "sharedServer", "bootstrapMetadata", "socketServerFirstBoundPortFuture", "time" ->
-                Hooks.ORIGINAL;
+            case "config", "clusterId", "sharedServer", "bootstrapMetadata",
+                "socketServerFirstBoundPortFuture", "time" -> Hooks.ORIGINAL;
             case "startup" -> startup();
             case "shutdown" -> shutdown(PATIENCE);
             case "awaitShutdown" -> awaitShutdown();
             case "authorizerPlugin" -> Security.authorizer(this, cluster::anyBroker);
             case "socketServer" -> Facade.of(SocketServer.class, this::socketServer);
             case "controller" -> Facade.of(Controller.class, this::controller);
-            case "raftManager" -> Facade.of(KafkaRaftManager.class, "raftLog",
-                Facade.of(RaftLog.class, "endOffset", new LogOffsetMetadata(metadataOffset() + 1)));
+            case "raftManager" -> Facade.of(KafkaRaftManager.class, this::raftManager);
             default -> UNKNOWN;
         };
     }
@@ -69,6 +76,7 @@ final class QuorumNode extends Server {
         settings.put("listener.security.protocol.map", "CONTROLLER:PLAINTEXT");
         launch("quorumd", "/livez");
         cluster.maybeInitialise();
+        Meters.register(this);
         server.socketServerFirstBoundPortFuture().complete(port("quorum"));
         return null;
     }
@@ -80,6 +88,21 @@ final class QuorumNode extends Server {
             case "config" -> config;
             default -> UNKNOWN;
         };
+    }
+
+    Object raftManager(String method, Object[] args) throws Exception {
+        return switch (method) {
+            case "raftLog" -> Facade.of(RaftLog.class, "endOffset", new LogOffsetMetadata(metadataOffset() + 1));
+            case "client" -> Facade.of(KafkaRaftClient.class, "leaderAndEpoch", leaderAndEpoch());
+            default -> UNKNOWN;
+        };
+    }
+
+    private LeaderAndEpoch leaderAndEpoch() throws IOException {
+        JsonNode status = status();
+        int leader = status.get("leader_id").asInt();
+        return new LeaderAndEpoch(
+            leader < 0 ? OptionalInt.empty() : OptionalInt.of(leader), status.get("term").asInt());
     }
 
     private Object controller(String method, Object[] args) throws Exception {

@@ -9,7 +9,6 @@ import java.util.Optional;
 import kafka.cluster.Partition;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.message.DescribeLogDirsRequestData;
-import org.apache.kafka.common.message.DescribeLogDirsResponseData.DescribeLogDirsPartition;
 import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsPartition;
 import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsTopic;
 import org.apache.kafka.common.protocol.ApiKeys;
@@ -18,22 +17,26 @@ import org.apache.kafka.common.requests.DescribeLogDirsRequest;
 import org.apache.kafka.common.requests.DescribeLogDirsResponse;
 import org.apache.kafka.common.requests.ListOffsetsRequest;
 import org.apache.kafka.common.requests.ListOffsetsResponse;
+import org.apache.kafka.server.HostedPartition;
+import org.apache.kafka.storage.internals.log.LogCleaner;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import scala.Option;
 
 /** Imitates a broker's partitions and logs with DescribeLogDirs and ListOffsets requests. */
 final class Replicas {
     private final Broker broker;
-
-    private record Stored(String logDir, DescribeLogDirsPartition partition) {}
+    private final Compaction compaction;
 
     Replicas(Broker broker) {
         this.broker = broker;
+        compaction = new Compaction(broker);
     }
 
     Object replicaManager(String method, Object[] args) throws Exception {
         return switch (method) {
             case "onlinePartition" -> Option.apply(partition((TopicPartition) args[0]));
+            case "getPartition" -> partition((TopicPartition) args[0]) == null
+                ? new HostedPartition.None<>() : new HostedPartition.Online<>(partition((TopicPartition) args[0]));
             case "localLog" -> Option.apply(log((TopicPartition) args[0]));
             case "metadataCache", "logManager" -> broker.call(method, args);
             default -> UNKNOWN;
@@ -43,6 +46,8 @@ final class Replicas {
     Object logManager(String method, Object[] args) throws Exception {
         return switch (method) {
             case "getLog" -> Optional.ofNullable(log((TopicPartition) args[0]));
+            case "cleaner" -> Facade.of(LogCleaner.class,
+                (call, with) -> call.equals("awaitCleaned") ? compaction.awaitCleaned((long) with[2]) : UNKNOWN);
             case "liveLogDirs" -> List.of(); // the harness would look for Kafka's checkpoint files there
             default -> UNKNOWN;
         };
@@ -67,24 +72,25 @@ final class Replicas {
 
     /** Returns null if the broker has no such log. */
     private UnifiedLog log(TopicPartition name) throws Exception {
-        if (!broker.isAlive() || find(name).isEmpty()) {
+        if (!broker.isAlive() || logDir(name).isEmpty()) {
             return null;
         }
         return Facade.of(UnifiedLog.class, (method, args) -> switch (method) {
             case "logStartOffset" -> offset(name, ListOffsetsRequest.EARLIEST_TIMESTAMP);
             case "logEndOffset" -> offset(name, ListOffsetsRequest.LATEST_TIMESTAMP);
-            case "dir" -> new File(find(name).orElseThrow().logDir(), name.toString());
+            case "roll" -> name.equals(Compaction.OFFSETS) ? compaction.roll() : UNKNOWN;
+            case "dir" -> new File(logDir(name).orElseThrow(), name.toString());
             default -> UNKNOWN;
         });
     }
 
-    private Optional<Stored> find(TopicPartition name) throws IOException {
+    private Optional<String> logDir(TopicPartition name) throws IOException {
         var request = new DescribeLogDirsRequest.Builder(new DescribeLogDirsRequestData().setTopics(null)).build();
         for (var directory : broker.ask(request, DescribeLogDirsResponse.class).data().results()) {
             for (var topic : directory.topics()) {
                 for (var partition : topic.partitions()) {
                     if (name.equals(new TopicPartition(topic.name(), partition.partitionIndex()))) {
-                        return Optional.of(new Stored(directory.logDir(), partition));
+                        return Optional.of(directory.logDir());
                     }
                 }
             }

@@ -57,7 +57,8 @@ public final class Runner {
         for (String name : classes) {
             TestExecutionResult failure = execute(DiscoverySelectors.selectClass(name));
             if (failure != null) {
-                System.err.println("cannot list " + name + ": " + Attempt.describe(failure.getThrowable().orElseThrow()));
+                System.err.println(
+                    "cannot list " + name + ": " + Attempt.describe(failure.getThrowable().orElseThrow()));
                 complete = false;
             }
         }
@@ -78,7 +79,8 @@ public final class Runner {
         Attempt attempt = Attempt.begin();
         Invocations.filter = request.invocation()::isSame;
         var result = new AtomicReference<TestExecutionResult>();
-        var thread = new Thread(() -> result.set(execute(DiscoverySelectors.selectUniqueId(request.invocation().id()))));
+        var thread = new Thread(
+            () -> result.set(execute(DiscoverySelectors.selectUniqueId(request.invocation().id()))));
         thread.start();
         thread.join(request.limitMillis());
         boolean hangs = thread.isAlive();

@@ -65,8 +65,10 @@ final class Security {
     }
 
     private static List<?> deleteAcls(Broker broker, List<AclBindingFilter> filters) throws IOException {
-        var data = new DeleteAclsRequestData().setFilters(filters.stream().map(DeleteAclsRequest::deleteAclsFilter).toList());
-        return broker.ask(new DeleteAclsRequest.Builder(data).build(), DeleteAclsResponse.class).filterResults().stream()
+        var data = new DeleteAclsRequestData()
+            .setFilters(filters.stream().map(DeleteAclsRequest::deleteAclsFilter).toList());
+        return broker.ask(new DeleteAclsRequest.Builder(data).build(), DeleteAclsResponse.class)
+            .filterResults().stream()
             .map(result -> result.errorCode() == 0 ? new AclDeleteResult(List.of())
                 : new AclDeleteResult(Errors.forCode(result.errorCode()).exception(result.errorMessage())))
             .map(CompletableFuture::completedFuture).toList();
@@ -75,7 +77,8 @@ final class Security {
     /** The harness only waits until a user exists, so the credentials have no keys. */
     static CredentialProvider credentials(Broker broker) throws IOException {
         var provider = new CredentialProvider(ScramMechanism.mechanismNames(), null);
-        var request = new DescribeUserScramCredentialsRequest.Builder(new DescribeUserScramCredentialsRequestData()).build();
+        var request =
+            new DescribeUserScramCredentialsRequest.Builder(new DescribeUserScramCredentialsRequestData()).build();
         for (var user : broker.ask(request, DescribeUserScramCredentialsResponse.class).data().results()) {
             for (var info : user.credentialInfos()) {
                 provider.updateCredential(org.apache.kafka.clients.admin.ScramMechanism.fromType(info.mechanism()),
@@ -86,7 +89,8 @@ final class Security {
     }
 
     static DelegationTokenCache tokens(Broker broker) throws Exception {
-        var response = broker.ask(new DescribeDelegationTokenRequest.Builder(null).build(), DescribeDelegationTokenResponse.class);
+        var response = broker.ask(new DescribeDelegationTokenRequest.Builder(null).build(),
+            DescribeDelegationTokenResponse.class);
         response.error().maybeThrow();
         return Facade.of(DelegationTokenCache.class, "tokens",
             response.tokens().stream().map(DelegationToken::tokenInfo).toList());

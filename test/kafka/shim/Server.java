@@ -3,6 +3,7 @@ package shim;
 import com.fasterxml.jackson.databind.JsonNode;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.UncheckedIOException;
 import java.net.Proxy;
 import java.net.URL;
 import java.net.URLConnection;
@@ -90,17 +91,20 @@ abstract class Server implements Facade.Handler {
     void launch(String program, String path) throws Exception {
         attempt.started.add(this);
         while (true) {
-            UNKNOWN_KEYS.stream().filter(key -> settings.remove(key) != null).forEach(key -> attempt.note("without " + key));
+            UNKNOWN_KEYS.stream().filter(key -> settings.remove(key) != null)
+                .forEach(key -> attempt.note("without " + key));
             int logged = log().length();
             process = new ProcessBuilder(Hooks.SKIFF, program, "--config", writeSettings().toString())
-                .redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.appendTo(file(".log").toFile())).start();
+                .redirectErrorStream(true)
+                .redirectOutput(ProcessBuilder.Redirect.appendTo(file(".log").toFile())).start();
             if (await(path)) {
                 return;
             }
             String output = log().substring(logged);
             List<String> unknown = UNKNOWN_KEY.matcher(output).results().map(match -> match.group(1)).toList();
             if (unknown.stream().noneMatch(settings::containsKey)) {
-                throw new IllegalStateException(program + " exited: " + output.substring(Math.max(0, output.length() - 600)));
+                throw new IllegalStateException(
+                    program + " exited: " + output.substring(Math.max(0, output.length() - 600)));
             }
             UNKNOWN_KEYS.addAll(unknown);
         }
@@ -142,6 +146,17 @@ abstract class Server implements Facade.Handler {
         return Runner.JSON.readTree(get("/status"));
     }
 
+    /** Returns the sum of a counter over its labels. */
+    long metric(String counter) {
+        try {
+            return new String(get("/metrics")).lines().filter(line -> line.split("[{ ]")[0].equals(counter))
+                .map(line -> (long) Double.parseDouble(line.substring(line.lastIndexOf(' '))))
+                .reduce(Long::sum).orElseThrow(() -> new IllegalStateException(name + " has no metric " + counter));
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+    }
+
     /** Returns the offset of the last applied metadata record, or -1 if the process does not run. */
     long metadataOffset() throws IOException {
         return isAlive() ? status().get("metadata_offset").asLong() : -1;
@@ -161,7 +176,9 @@ abstract class Server implements Facade.Handler {
 
     /** Sends SIGTERM, and kills the process after the timeout. Returns null, as the result of a void method. */
     Object shutdown(Duration timeout) throws Exception {
-        if (isAlive() && !attempt.tearingDown) {
+        // KafkaClusterTestKit.close stops all servers at once. The brokers would wait for the stopped controller.
+        boolean closing = attempt.tearingDown || Thread.currentThread().getName().startsWith("kafka-cluster-test-kit-");
+        if (isAlive() && !closing) {
             process.destroy();
             process.waitFor(timeout.toMillis(), TimeUnit.MILLISECONDS);
         }

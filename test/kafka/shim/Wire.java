@@ -26,7 +26,8 @@ final class Wire {
     static AbstractResponse exchange(Socket socket, AbstractRequest request) throws IOException {
         var header = new RequestHeader(request.apiKey(), request.version(), USER, 1);
         ByteBuffer body = request.serializeWithHeader(header);
-        socket.getOutputStream().write(ByteBuffer.allocate(4 + body.remaining()).putInt(body.remaining()).put(body).array());
+        socket.getOutputStream()
+            .write(ByteBuffer.allocate(4 + body.remaining()).putInt(body.remaining()).put(body).array());
         var in = new DataInputStream(socket.getInputStream());
         return AbstractResponse.parseResponse(ByteBuffer.wrap(in.readNBytes(in.readInt())), header);
     }
