@@ -99,16 +99,18 @@ func (r *run) prepare() {
 	r.t.Helper()
 	o := r.options
 	r.startCluster()
+	seeds, admin, log := r.cluster.BootstrapServers(), r.cluster.KafkaOptions(), r.report.note(r.t.Logf)
+	login := r.workloadLogin(r.cluster)
 	var txns *transactional
 	if o.Transactions {
 		txns = r.startTransactions()
+		admin, login = append(admin, txns.bypass()), append(login, txns.bypass())
 	}
-	seeds, admin, log := r.cluster.BootstrapServers(), r.cluster.KafkaOptions(), r.report.note(r.t.Logf)
 	for _, topic := range probed {
 		r.must(topic.create(r.t.Context(), seeds, o.Durable, admin...))
 	}
 	var err error
-	r.work, err = newWorkload(seeds, topicName, partitions, perSecond/max(o.slowdown, 1), r.workloadLogin(r.cluster)...)
+	r.work, err = newWorkload(seeds, topicName, partitions, perSecond/max(o.slowdown, 1), login...)
 	r.must(err)
 	r.churn, err = newChurn(r.cluster.Controllers(), r.cluster.AdminTLS())
 	r.must(err)

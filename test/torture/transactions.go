@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/test/records"
@@ -17,7 +20,7 @@ import (
 const (
 	// disturbOneIn is the share of the requests of transactions that the proxy disturbs.
 	disturbOneIn = 10
-	// transactionPause gives about 50 transactions a second, which leaves room for the rest on two cores.
+	// transactionPause leaves room for the rest on two cores.
 	transactionPause = 50 * time.Millisecond
 	// transactionSlowdown divides the rates of the other clients.
 	transactionSlowdown = 10
@@ -33,33 +36,44 @@ var transactionSettings = []string{
 type transactional struct {
 	*transactions.Workload
 	proxy *transactions.Proxy
+	// behind has the real address for each advertised one.
+	behind map[string]string
+}
+
+// bypass lets the other clients avoid the proxy. It accepts a connection for a dead broker and closes it, which franz-go
+// reports as a wrong TLS setting.
+func (t *transactional) bypass() kgo.Opt {
+	return kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
+		return dial(ctx, cmp.Or(t.behind[address], address))
+	})
+}
+
+func dial(ctx context.Context, address string) (net.Conn, error) {
+	return (&net.Dialer{Timeout: askTimeout}).DialContext(ctx, "tcp", address)
 }
 
 // startTransactions puts a proxy in front of every broker, and starts the workload of package transactions.
 func (r *run) startTransactions() *transactional {
 	r.t.Helper()
 	ctx, o := r.t.Context(), r.options
-	proxy := transactions.NewProxy(o.Seed, disturbOneIn)
+	proxy, behind := transactions.NewProxy(o.Seed, disturbOneIn), map[string]string{}
 	for _, broker := range r.ofRole(localcluster.Broker) {
-		r.advertise(broker, proxy)
+		behind[r.advertise(broker, proxy)] = broker.Addresses[0]
 	}
 	for _, broker := range r.ofRole(localcluster.Broker) {
 		r.must(r.awaitReady(ctx, broker.Name))
 	}
 	w, err := transactions.Start(ctx, transactions.Options{
 		Name: "txn", Seed: o.Seed, Seeds: r.cluster.BootstrapServers(), Proxy: proxy, Replicas: replicas, Durable: o.Durable,
-		Versions: []transactions.Version{transactions.TV1, transactions.TV2}, Pause: transactionPause,
-		Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
-		},
+		Versions: []transactions.Version{transactions.TV1, transactions.TV2}, Pause: transactionPause, Dial: dial,
 	})
 	r.must(err)
 	r.t.Cleanup(w.Close)
-	return &transactional{w, proxy}
+	return &transactional{w, proxy, behind}
 }
 
 // advertise restarts a broker with a port of the proxy as its advertised address. Clients and other brokers then use it.
-func (r *run) advertise(broker localcluster.Node, proxy *transactions.Proxy) {
+func (r *run) advertise(broker localcluster.Node, proxy *transactions.Proxy) (address string) {
 	r.t.Helper()
 	// The local address of a connection to the broker is also reachable from a network namespace.
 	conn, err := net.Dial("tcp", broker.Addresses[0])
@@ -76,6 +90,7 @@ func (r *run) advertise(broker localcluster.Node, proxy *transactions.Proxy) {
 	r.must(errors.Join(err, file.Close()))
 	r.cluster.StopNode(broker.Name)
 	r.cluster.StartNode(broker.Name)
+	return listener.Addr().String()
 }
 
 // countRoles counts what a node is doing for the transactions when a fault hits it.
