@@ -18,7 +18,7 @@ func (c *Coordinator) ServesConsumers() bool { return !c.consumersDisabled }
 func (c *Coordinator) runJob(ctx context.Context, j machine.Job) {
 	select {
 	case c.jobs <- struct{}{}:
-		j.(*consumer.Job).Run()
+		j.(*consumer.Job).Run(ctx)
 		<-c.jobs
 	case <-ctx.Done():
 	}

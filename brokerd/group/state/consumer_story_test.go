@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -164,7 +165,7 @@ func (w *world) cmdResolve(*datadriven.TestData, []string) {
 	jobs := w.jobs
 	w.jobs = nil
 	for _, j := range jobs {
-		j.(*consumer.Job).Run()
+		j.(*consumer.Job).Run(context.Background())
 		w.act(w.groups.CompleteJob(w.now, j))
 	}
 	w.say("%d jobs", len(jobs))

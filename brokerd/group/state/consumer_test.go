@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -124,6 +125,126 @@ func TestConsumersCountAgainstTheBudget(t *testing.T) {
 	}
 }
 
+// The budget has room for each group when it subscribes, because no group has its target yet.
+func TestALateTargetCountsAgainstTheBudget(t *testing.T) {
+	w := newWorld(t)
+	w.setTopic("large", 1000)
+	budget := limited{ledger{}, new(200 << 10)}
+	w.groups = New(w.limits, budget, rand.New(rand.NewPCG(1, 2)))
+	w.groups.Loaded(w.now, w.image)
+	const groups = 10
+	for i := range groups {
+		w.beat(regexBeat(fmt.Sprint("g", i), "a", "l.*"))
+		w.cmdResolve(nil, nil)
+	}
+	assigned := func() (n int) {
+		for i := range groups {
+			n += len(w.beat(regexBeat(fmt.Sprint("g", i), "a", "l.*")).Assignment.Topics)
+		}
+		return n
+	}
+	if n := assigned(); n == 0 || budget.ledger["/10.0.0.1"] > *budget.bytesMax {
+		t.Fatalf("%d groups have their partitions, and the budget has %v", n, budget.ledger)
+	}
+	if *budget.bytesMax *= groups; assigned() != groups {
+		t.Fatal("a group has no partitions although the budget has room")
+	}
+}
+
+func TestAGroupRebalancesWhileTheBudgetIsExhausted(t *testing.T) {
+	w := largeGroup(t, 2)
+	w.groups.budget = limited{w.groups.budget.(ledger), new(0)}
+	w.beat(plainBeat("g", "m1", -1))
+	if a := w.beat(plainBeat("g", "m0", w.generations["m0"])).Assignment; a == nil || len(a.Topics[0].Partitions) != 4 {
+		t.Fatalf("the last member gets %+v", a)
+	}
+}
+
+// The assignor's input repeats the topics of a regular expression for each distinct subscription.
+func TestTheInputOfTheAssignorCountsAgainstTheBudget(t *testing.T) {
+	w := newWorld(t)
+	for i := range 250 {
+		w.setTopic(fmt.Sprint("t", i), 1)
+	}
+	for i := range 50 {
+		req := regexBeat("g", fmt.Sprint("m", i), "t.*")
+		req.SubscribedTopicNames = []string{req.MemberID}
+		w.beat(req)
+	}
+	w.cmdResolve(nil, nil)
+	w.groups.budget = limited{w.groups.budget.(ledger), new(300 << 10)}
+	w.wait(time.Second)
+	w.beat(plainBeat("g", "m49", w.generations["m49"]))
+	if state := w.groups.groups["g"].consumer.State(); state != "Assigning" {
+		t.Fatalf("the group is %s", state)
+	}
+}
+
+// regexBeat returns the heartbeat with which a member joins and subscribes to a regular expression.
+func regexBeat(group, id, regex string) *consumer.Heartbeat {
+	req := joinBeat(group, id)
+	req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, &regex
+	return req
+}
+
+func TestAJobEndsWithItsShard(t *testing.T) {
+	w := newWorld(t)
+	w.setTopic("bar", 1)
+	w.setTopic("foo", 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var asked []string
+	req := regexBeat("g", "a", "f.*")
+	req.MayDescribe = func(topic string) bool {
+		asked = append(asked, topic)
+		cancel()
+		return false
+	}
+	w.beat(req)
+	if w.jobs[0].(*consumer.Job).Run(ctx); !slices.Equal(asked, []string{"bar"}) {
+		t.Fatalf("the job has checked the rights to %q, want only the first topic", asked)
+	}
+}
+
+func TestOffsetsStayUntilARegularExpressionIsResolved(t *testing.T) {
+	w := newWorld(t)
+	w.setTopic("foo", 1)
+	w.beat(regexBeat("g", "a", "f.*"))
+	g, old := w.groups.groups["g"], Offset{CommittedMs: w.now.Add(-w.limits.OffsetRetention).UnixMilli(), ExpiresMs: -1}
+	foo, bar := Partition{"foo", 0}, Partition{"bar", 0}
+	g.offsets[foo], g.offsets[bar] = old, old
+	if w.groups.expired(g, foo) {
+		t.Fatal("an offset expires before the group knows its topics")
+	}
+	if w.cmdResolve(nil, nil); w.groups.expired(g, foo) || !w.groups.expired(g, bar) {
+		t.Fatal("exactly the offset of the other topic must expire")
+	}
+}
+
+// After a failover, all sessions end at the same time. One write for all members could be too large for the log.
+func TestManyMembersExpireInSeveralWrites(t *testing.T) {
+	w := newWorld(t)
+	for i := range 200 {
+		w.beat(regexBeat("g", fmt.Sprint("m", i), fmt.Sprint(strings.Repeat("x", 8000), i)))
+		w.jobs[0].(*consumer.Job).Run(t.Context())
+		w.act(w.groups.CompleteJob(w.now, w.jobs[0]))
+		w.jobs = nil
+	}
+	now := w.now.Add(time.Minute)
+	for e := w.groups.Tick(now); len(e.Writes) > 0; e = w.groups.CompleteWrite(now, e.Writes[0], machine.Outcome{InLog: true}) {
+		size := 0
+		for _, r := range e.Writes[0].Records {
+			size += len(r.Key) + len(r.Value)
+		}
+		if size > 1<<20 {
+			t.Fatalf("a write has %d bytes", size)
+		}
+	}
+	if g := w.groups.groups["g"]; g != nil && !g.isEmpty() {
+		t.Fatal("the group still has members")
+	}
+}
+
 func TestOversizedHeartbeatsAreRefused(t *testing.T) {
 	w := newWorld(t)
 	for name, c := range map[string]struct {
@@ -133,7 +254,11 @@ func TestOversizedHeartbeatsAreRefused(t *testing.T) {
 		"member id": {func(h *consumer.Heartbeat) { h.MemberID = strings.Repeat("x", 1<<15) }, kerr.InvalidRequest},
 		"topics":    {func(h *consumer.Heartbeat) { h.SubscribedTopicNames = []string{strings.Repeat("x", 5<<20)} }, kerr.InvalidRequest},
 		"regex":     {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat("x", 9<<10)) }, kerr.InvalidRegularExpression},
-		"repeats":   {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat("x{1000}", 17)) }, kerr.InvalidRegularExpression},
+		"ranges": {func(h *consumer.Heartbeat) {
+			h.SubscribedTopicRegex = new("(?i)" + strings.Repeat("[B-\U0001e942]", 1000))
+		}, kerr.InvalidRegularExpression},
+		"escapes": {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat(`\pL\PL\x{100}`, 3)) }, kerr.InvalidRegularExpression},
+		"repeats": {func(h *consumer.Heartbeat) { h.SubscribedTopicRegex = new(strings.Repeat("x{1000}", 17)) }, kerr.InvalidRegularExpression},
 	} {
 		req := joinBeat("g", "a")
 		c.change(req)
@@ -143,7 +268,7 @@ func TestOversizedHeartbeatsAreRefused(t *testing.T) {
 	}
 }
 
-// Every record repeats the group id. Without a limit, the removal of all members could never be written.
+// Every record repeats the group id. Without a limit, a write for all members could exceed a record batch.
 func TestLongIDsLimitAGroup(t *testing.T) {
 	w := newWorld(t)
 	id := strings.Repeat("g", 1<<15-1)

@@ -216,11 +216,11 @@ func (g *group) allJoined() bool {
 	return true
 }
 
-// subscribes reports whether any member subscribes to a topic. known is false during a rebalance, and if the members do
-// not use the consumer protocol.
+// subscribes reports whether any member subscribes to a topic. known is false during a classic rebalance, until a
+// regular expression is resolved, and if the members do not use the consumer protocol.
 func (g *group) subscribes(topic string) (subscribed, known bool) {
 	if g.consumer != nil {
-		return g.consumer.Subscribes(topic), true
+		return g.consumer.Subscribes(topic), g.consumer.IsResolved()
 	}
 	if g.protocolType != consumerType || g.phase != stable && g.phase != empty {
 		return true, false

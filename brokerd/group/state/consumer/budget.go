@@ -1,14 +1,16 @@
 package consumer
 
 import (
+	"crypto/sha256"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 const (
 	// profileBytesMax bounds the subscription and the protocols of one member.
 	profileBytesMax = 4 << 20
-	// keysBytesMax bounds the ids in the record keys of a group. One write can have all of them, for example when every
-	// member expires, and it must fit into a record batch. Only ids of hundreds of bytes reach this limit.
+	// keysBytesMax bounds the ids in the record keys of a group. One write can have all of them, for example when the
+	// group is converted, and it must fit into a record batch. Only ids of hundreds of bytes reach this limit.
 	keysBytesMax = 8 << 20
 	// MemberOverhead estimates the structs and map entries of a member. It includes one group, because each member can
 	// create its own.
@@ -64,16 +66,46 @@ func (d *Draft) checkBudget(old member, id string, p *profile) *Refusal {
 	return nil
 }
 
+// hasRoomForTarget reports whether the budget allows a new target. A subscription is checked too, but its partitions
+// count only once they are in a target.
+//
+// A group that at most doubles always passes. So its members take over the partitions of one that has left, also while
+// the budget is exhausted.
+func (d *Draft) hasRoomForTarget(host string) bool {
+	g := d.g
+	held, needed := 0, 0
+	for name := range g.topics {
+		needed += d.topicBytes(name)
+	}
+	// The assignor's input repeats the topics of a regular expression for each list of names that it is combined with.
+	combined := map[[sha256.Size]byte]bool{}
+	for _, m := range g.members {
+		held += MemberOverhead + 2*partitionBytes*len(m.wanted)
+		needed += MemberOverhead
+		if len(m.topics) > 0 && m.regex != "" && !combined[m.subscription] {
+			combined[m.subscription] = true
+			needed += partitionBytes * len(g.matches(m.regex))
+		}
+	}
+	return needed <= 2*held || d.env.Budget.Allows(host, needed-held)
+}
+
 // newPartitionsBytes estimates the memory for assigning those of the topics that the group does not have yet.
 func (d *Draft) newPartitionsBytes(topics []string) int {
 	size := 0
 	for _, name := range topics {
-		if d.g.Subscribes(name) {
-			continue
-		}
-		if t, exists := d.env.Image.TopicByName(name); exists {
-			size += 2 * partitionBytes * int(t.NumPartitions())
+		if !d.g.Subscribes(name) {
+			size += d.topicBytes(name)
 		}
 	}
 	return size
+}
+
+// topicBytes estimates the memory of a topic's partitions in the targets and the assignments.
+func (d *Draft) topicBytes(name string) int {
+	t, exists := d.env.Image.TopicByName(name)
+	if !exists {
+		return 0
+	}
+	return 2 * partitionBytes * int(t.NumPartitions())
 }

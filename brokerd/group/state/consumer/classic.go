@@ -166,7 +166,7 @@ func (d *Draft) heartbeatClassic(req *kmsg.HeartbeatRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	m, refusal := d.classicSender(req.MemberID, req.InstanceID, req.Generation)
 	if refusal == nil {
-		d.refresh(false)
+		d.refresh(m.host, false)
 		if m.epoch < d.g.targetEpoch.number || len(m.revoking) > 0 || m.incomplete && d.canComplete(m) {
 			refusal = d.askToRejoin(m)
 		}

@@ -139,6 +139,16 @@ func (g *Group) EmptySince() time.Time { return time.UnixMilli(g.targetEpoch.tim
 // Subscribes reports whether any member subscribes to a topic, by its name or by a regular expression.
 func (g *Group) Subscribes(topic string) bool { return g.topics[topic] > 0 }
 
+// IsResolved reports whether the topics of all regular expressions are known.
+func (g *Group) IsResolved() bool {
+	for regex := range g.regexes {
+		if g.resolved[regex] == nil {
+			return false
+		}
+	}
+	return true
+}
+
 // Tombstones returns the records that delete the group.
 func (g *Group) Tombstones() []machine.Record {
 	var records []machine.Record

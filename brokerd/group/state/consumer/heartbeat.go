@@ -230,7 +230,7 @@ func (d *Draft) advance(old member, id string, p *profile, owned ownedList) *mem
 		d.put(change{profileKey, id, p})
 		d.dropUnusedResolutions(old.regex, overwritten)
 	}
-	d.refresh(resubscribed || g.assignor(d.env.Config) != assignorBefore)
+	d.refresh(p.host, resubscribed || g.assignor(d.env.Config) != assignorBefore)
 	m := g.members[id]
 	if resubscribed || !m.isSettled(g.targetEpoch.number) {
 		d.reconcile(m, owned)

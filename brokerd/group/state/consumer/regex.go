@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"context"
 	"regexp"
 	"regexp/syntax"
 	"slices"
@@ -15,7 +16,13 @@ const (
 	regexBytesMax = 8 << 10
 	// regexSizeMax bounds a regular expression after its repetitions are written out. Matching takes time in proportion.
 	regexSizeMax = 16 << 10
+	// regexUnicodeMax bounds the matches of unicodeElement. Parsing one can take milliseconds, for example a wide range
+	// that ignores case. Topic names are ASCII, so a subscription does not need them.
+	regexUnicodeMax = 8
 )
+
+// unicodeElement matches a Unicode class, a code point in braces, or a character outside ASCII.
+var unicodeElement = regexp.MustCompile(`\\[pP]|\\x\{|[^[:ascii:]]`)
 
 // resolution is the record of the topics that a regular expression matches.
 type resolution struct {
@@ -37,6 +44,9 @@ func (g *Group) matches(regex string) []string {
 func checkRegex(regex string) *Refusal {
 	if len(regex) > regexBytesMax {
 		return refuse(kerr.InvalidRegularExpression, "the regular expression has %d bytes, and the limit is %d", len(regex), regexBytesMax)
+	}
+	if len(unicodeElement.FindAllStringIndex(regex, regexUnicodeMax+1)) > regexUnicodeMax {
+		return refuse(kerr.InvalidRegularExpression, "the regular expression has more than %d Unicode classes or characters; use ASCII, as topic names do", regexUnicodeMax)
 	}
 	parsed, err := syntax.Parse(regex, syntax.Perl)
 	if err != nil {
@@ -70,16 +80,23 @@ type Job struct {
 	topics      []string
 }
 
-// Run finds the topics whose whole name matches, and that the member who caused the job may describe.
-func (j *Job) Run() {
+// Run finds the topics whose whole name matches, and that the member who caused the job may describe. It
+// checks the right first, so that its duration reveals nothing about hidden names. It stops early when ctx ends.
+func (j *Job) Run(ctx context.Context) {
 	re, err := regexp.Compile(j.regex)
 	if err != nil {
 		return // only a record from another writer can have it; such an expression matches nothing
 	}
 	re.Longest()
 	for t := range j.image.Topics() { // sorted by name
+		if ctx.Err() != nil {
+			return
+		}
 		name := t.Name()
-		if at := re.FindStringIndex(name); at != nil && at[1]-at[0] == len(name) && (j.mayDescribe == nil || j.mayDescribe(name)) {
+		if j.mayDescribe != nil && !j.mayDescribe(name) {
+			continue
+		}
+		if at := re.FindStringIndex(name); at != nil && at[1]-at[0] == len(name) {
 			j.topics = append(j.topics, name)
 		}
 	}

@@ -112,10 +112,11 @@ func (g *Group) setStepDeadline(id string, now time.Time) {
 }
 
 // Expire removes the members that have missed a deadline. Call it after the draft's requests, which may meet one.
+// If their tombstones would make the write too large, the rest stay due for the next draft.
 func (d *Draft) Expire() {
 	g, now := d.g, d.env.Now
 	var expired []string
-	for d.classic == nil {
+	for keyBytes := 0; d.classic == nil && keyBytes < draftBytesMax; {
 		s, due := g.timers.Due(now)
 		if !due {
 			break
@@ -127,6 +128,9 @@ func (d *Draft) Expire() {
 		g.timers.Set(s, now.Add(expiryRetry))
 		if !d.touched[s.id] && !slices.Contains(d.joined, s.id) {
 			expired = append(expired, s.id)
+			if m := g.members[s.id]; m != nil {
+				keyBytes += 4*len(g.id) + 3*len(m.id) + len(m.regex) // three records of the member, and one of its expression
+			}
 		}
 	}
 	d.counts.Expired += int64(len(expired))

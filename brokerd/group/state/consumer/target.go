@@ -11,8 +11,8 @@ import (
 )
 
 // refresh raises the group epoch if changed is set or the subscribed topics have changed. Then it computes a new target,
-// if that is due.
-func (d *Draft) refresh(changed bool) {
+// if that is due and the budget of the sender's host has room.
+func (d *Draft) refresh(host string, changed bool) {
 	g := d.g
 	if d.probe {
 		return
@@ -23,7 +23,7 @@ func (d *Draft) refresh(changed bool) {
 	// A time in the future comes from the clock of another coordinator, and must not stop the group.
 	age := d.env.Now.Sub(time.UnixMilli(g.targetEpoch.timeMs))
 	due := d.first || age < 0 || age >= d.timeouts.Assignment
-	if g.targetEpoch.number < g.epoch.number && due && d.counts.Assignments == 0 {
+	if g.targetEpoch.number < g.epoch.number && due && d.counts.Assignments == 0 && d.hasRoomForTarget(host) {
 		d.assign()
 	}
 }
