@@ -120,8 +120,8 @@ suite() {
 	bench/brokers) ## compare produce, consume and latency with Apache Kafka (ROUNDS=3, DURABLE=1, SHORT=1; needs java and mvn)
 		test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
 		;;
-	bench/transactions) ## compare small transactions with Apache Kafka (ROUNDS=3, SHORT=1; needs java and mvn)
-		TRANSACTIONS=1 test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
+	bench/transactions) ## compare small transactions with Apache Kafka (ROUNDS=1; needs java and mvn)
+		TRANSACTIONS=1 test/bench/brokers-vs-kafka.sh "${ROUNDS:-1}"
 		;;
 	bench/metadata) ## run Kafka's own metadata code and Skiff's side by side (ROUNDS=3; needs a JDK and mvn)
 		test/bench/metadata-vs-kafka.sh "${ROUNDS:-3}"

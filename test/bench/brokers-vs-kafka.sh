@@ -6,7 +6,7 @@
 # Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about six minutes, or twelve with DURABLE=1.
 #
 #   DURABLE=1        compare Skiff with flush.messages=1 to Kafka without it. As root, each broker gets its own XFS
-#   TRANSACTIONS=1   compare small transactions with Kafka 4.4, with and without a flush of __transaction_state
+#   TRANSACTIONS=1   compare small transactions with and without a flush of __transaction_state; WARM_SECONDS is 360
 #   SHORT=1          shorter warm-up and runs: a round takes about half as long
 #   WARM_SECONDS=90  load on Kafka before measuring, so that the JVM compiles its code; Skiff gets a third of it
 #   RUN_SECONDS=5    maximum duration of one run
@@ -20,9 +20,9 @@ cd "$(dirname "$0")/../.."
 rounds=${1:-2} port=${PORT:-29192}
 # Each phase starts new clusters, because a load slows down the next one. Even idle, a topic of 1,000 partitions delays
 # every fetch of Kafka's followers. And large batches leave the page cache full.
-phases=('produce consume latency partitions') table=compare pom=test/conformance/testdata/pom.xml
+phases=('produce consume latency partitions') table=compare
 if [[ -n ${DURABLE:-} ]]; then phases=('batches-16k producers-48' batches-256k partitions-1k) table=compare-durable; fi
-if [[ -n ${TRANSACTIONS:-} ]]; then phases=('transactions-32 transactions-1') table=compare-transactions pom=test/kafka/pom.xml; fi
+if [[ -n ${TRANSACTIONS:-} ]]; then phases=('transactions-32 transactions-1') table=compare-transactions WARM_SECONDS=${WARM_SECONDS:-360}; fi
 if [[ -n ${SHORT:-} ]]; then : "${WARM_SECONDS:=45}" "${RUN_SECONDS:=3}" "${RUN_MB:=400}" "${RUNS:=2}"; fi
 work=$(mktemp -d)
 bin=${BIN:-$work/bin} libs=${KAFKA_LIBS:-$work/libs}
@@ -130,15 +130,21 @@ measure() { # measure kafka|skiff PHASE
 		load skiff-100/s 0 -rate 100 beside
 		load durable-100/s 0 -rate 100 -durable beside
 	fi
-	[[ -z ${TRANSACTIONS:-} ]] || flags=(-state-flush 9223372036854775807)
 	echo "$1: warming up for $2" >&2
+	if [[ -n ${TRANSACTIONS:-} ]]; then
+		# The JVM compiles by the number of calls, and only many clients reach enough. The runs show when the rate stops rising.
+		flags=(-state-flush 9223372036854775807)
+		[[ $1 == kafka ]] || warm=20
+		load "$1-warming" 0 "${flags[@]}" -seconds 20 -rounds $((warm / 20)) transactions-32
+		warm=5
+	fi
 	load "$label" "$warm" "${flags[@]}" "${workloads[@]}"
 	[[ -z ${TRANSACTIONS:-} ]] || load "$label-flush" 5 -state-flush 1 "${workloads[@]}"
 	stop_cluster
 }
 
 [[ -n ${BIN:-} ]] || go build -o "$bin/" ./cmd/skiff ./test/bench/load
-[[ -n ${KAFKA_LIBS:-} ]] || mvn -q -B -f "$pom" dependency:copy-dependencies \
+[[ -n ${KAFKA_LIBS:-} ]] || mvn -q -B -f test/conformance/testdata/pom.xml dependency:copy-dependencies \
 	-DincludeScope=runtime -DoutputDirectory="$libs"
 echo "$(basename "$libs"/kafka_2.*.jar .jar), Skiff $(git describe --tags --always --dirty), $(nproc) cores," \
 	"load average $(cut -d' ' -f1-3 /proc/loadavg)"
