@@ -15,7 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/fsm"
 )
 
 // compacted writes to a compacted topic and tracks the expected last value of each key.
@@ -152,7 +152,7 @@ func TestCommittedOffsetsSurviveTheirCompaction(t *testing.T) {
 		age, ratio := "1000", "0.1"
 		if _, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
 			{Op: kadm.SetConfig, Name: "segment.ms", Value: &age}, {Op: kadm.SetConfig, Name: "min.cleanable.dirty.ratio", Value: &ratio},
-		}, group.OffsetsTopic); err != nil {
+		}, fsm.OffsetsTopic); err != nil {
 			t.Fatal(err)
 		}
 		for i := range int64(60) {
@@ -164,7 +164,7 @@ func TestCommittedOffsetsSurviveTheirCompaction(t *testing.T) {
 				}
 			}
 		}
-		coordinator := c.Leader(group.OffsetsTopic, 0)
+		coordinator := c.Leader(fsm.OffsetsTopic, 0)
 		for _, b := range c.Brokers {
 			if cleanings(b) == 0 {
 				t.Errorf("broker %d never compacted the offsets", b.ID)
@@ -172,11 +172,11 @@ func TestCommittedOffsetsSurviveTheirCompaction(t *testing.T) {
 		}
 		c.Crash(coordinator)
 		c.Await("another coordinator", func() bool {
-			p := c.Partition(group.OffsetsTopic, 0)
+			p := c.Partition(fsm.OffsetsTopic, 0)
 			return p.Leader >= 0 && p.Leader != coordinator.ID
 		})
 		c.AwaitSame() // all brokers must know the new coordinator
-		admin = kadm.NewClient(c.Client(kgo.SeedBrokers(c.Leader(group.OffsetsTopic, 0).Name + ":9092")))
+		admin = kadm.NewClient(c.Client(kgo.SeedBrokers(c.Leader(fsm.OffsetsTopic, 0).Name + ":9092")))
 		for group, want := range map[string]int64{"busy": 59, "gone": -1} {
 			offsets, err := admin.FetchOffsets(t.Context(), group)
 			if err != nil {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
@@ -141,7 +141,7 @@ func TestALargeGroupMovesOnlyWhatItMust(t *testing.T) {
 		g.settle()
 		expect("the start", 0, partitions)
 
-		epoch, coordinator := g.members[0].epoch, c.Leader(group.OffsetsTopic, 0)
+		epoch, coordinator := g.members[0].epoch, c.Leader(fsm.OffsetsTopic, 0)
 		if err := c.Terminate(coordinator); err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func TestALargeGroupMovesOnlyWhatItMust(t *testing.T) {
 		c.Start(coordinator)
 		c.AwaitReady()
 		expect("its restart", 0, partitions)
-		c.Crash(c.Leader(group.OffsetsTopic, 0))
+		c.Crash(c.Leader(fsm.OffsetsTopic, 0))
 		expect("the next coordinator's crash", 0, partitions)
 		if g.members[0].epoch != epoch {
 			t.Fatalf("the restarts have changed the epoch from %d to %d", epoch, g.members[0].epoch)

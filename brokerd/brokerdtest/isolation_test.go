@@ -15,7 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/wire"
 	"github.com/skiffmq/skiff/quorum"
 )
@@ -104,8 +104,8 @@ func TestCutOffBrokerSendsClientsAway(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
-		c.CreateTopic(group.OffsetsTopic, 1, 3, nil)
-		old := c.Leader(group.OffsetsTopic, 0)
+		c.CreateTopic(fsm.OffsetsTopic, 1, 3, nil)
+		old := c.Leader(fsm.OffsetsTopic, 0)
 		c.CreateTopic("t", 3, 3, nil)
 		var led int32
 		for c.Leader("t", led) != old {

@@ -22,9 +22,6 @@ import (
 	"github.com/skiffmq/skiff/internal/loglimit"
 )
 
-// OffsetsTopic is the internal topic that stores group membership and committed offsets.
-const OffsetsTopic = "__consumer_offsets"
-
 // Config configures a Coordinator. NodeID, Replicas and Logger are required.
 type Config struct {
 	// NodeID is this broker's id.
@@ -74,7 +71,7 @@ func New(cfg Config) *Coordinator {
 		return consumer.Timeouts{Session: s.SessionTimeout, Heartbeat: s.HeartbeatInterval, Assignment: s.AssignmentInterval}
 	}
 	c.shards = shard.NewSet(shard.Config{
-		Topic: OffsetsTopic, PartitionOf: PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
+		Topic: fsm.OffsetsTopic, PartitionOf: PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
 		Refuse: state.Refuse, WhileLoading: whileLoading, RunJob: c.runJob,
 		NewMachine: func(fsm.PartitionID, int32) machine.Machine {
 			groups := state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
@@ -190,7 +189,7 @@ func (p *produced) check(find finder, version int16) (code int16, message string
 		return code, ""
 	}
 	p.id, p.topic = id, find.name(id.Topic)
-	if isInternalTopic(p.topic) && (find.call.header.ClientID != adminClientID || p.topic != group.OffsetsTopic || p.header.IsTransactional()) {
+	if isInternalTopic(p.topic) && (find.call.header.ClientID != adminClientID || p.topic != fsm.OffsetsTopic || p.header.IsTransactional()) {
 		return kerr.InvalidTopicException.Code, "clients may not write to internal topics"
 	}
 	return p.checkRecords(version)

@@ -40,7 +40,7 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoo
 	if req.Version < severalCoordinatorsVersion {
 		keys = []string{req.CoordinatorKey}
 	}
-	name := group.OffsetsTopic
+	name := fsm.OffsetsTopic
 	if req.CoordinatorType == coordinatorTransaction {
 		name = fsm.TransactionsTopic
 	}

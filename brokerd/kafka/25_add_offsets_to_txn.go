@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/txn/state"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
@@ -31,6 +31,6 @@ func (s *Server) addOffsetsToTxn(ctx context.Context, c *call, req *kmsg.AddOffs
 	case !c.authorizeGroup(req.Group):
 		return state.Refuse(req, kerr.GroupAuthorizationFailed), nil
 	}
-	s.createCoordinatorTopic(ctx, c, group.OffsetsTopic)
+	s.createCoordinatorTopic(ctx, c, fsm.OffsetsTopic)
 	return s.transactionRequest(ctx, c, req.TransactionalID, req)
 }

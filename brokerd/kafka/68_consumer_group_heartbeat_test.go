@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
@@ -20,7 +19,7 @@ import (
 func groupServer(t *testing.T) *testServer {
 	t.Helper()
 	ts := newTestServer(t, withAuthorizer)
-	img := withTopic(t, ts.image(), group.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1})
+	img := withTopic(t, ts.image(), fsm.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1})
 	ts.setImage(withLevel(t, img, fsm.FeatureVersion, fsm.Level3))
 	ts.allow(t, authorizer.Read, authorizer.Group("g"))
 	synctest.Wait()

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -176,7 +176,7 @@ func (a *autoCreator) coordinatorTopicStatus(name string) string {
 	switch {
 	case e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR:
 		return text
-	case name == group.OffsetsTopic:
+	case name == fsm.OffsetsTopic:
 		return text + "; start more brokers or lower offsets.topic.replication.factor"
 	default:
 		return text + "; start more brokers or lower transaction.state.log.replication.factor"

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -146,7 +146,7 @@ func readAsKafkaGo(t *testing.T, ctx context.Context, address, group string, n i
 func TestFindCoordinator(t *testing.T) {
 	eachVersion(t, findCoordinatorAPI.served, func(t *testing.T, version int16) {
 		ts := newTestServer(t, nil)
-		ts.setImage(withTopic(t, ts.image(), group.OffsetsTopic, 9, testPartition{replicas: []int32{1, 2}, isr: []int32{1, 2}, leader: 2}))
+		ts.setImage(withTopic(t, ts.image(), fsm.OffsetsTopic, 9, testPartition{replicas: []int32{1, 2}, isr: []int32{1, 2}, leader: 2}))
 		for kind, want := range map[int8]*kerr.Error{0: nil, 1: kerr.TransactionalIDAuthorizationFailed, 2: kerr.InvalidRequest} {
 			if version == 0 && kind != 0 {
 				continue // version 0 asks for groups only
@@ -185,7 +185,7 @@ func TestTheFirstFindCoordinatorSucceeds(t *testing.T) {
 // A re-created topic has no committed offsets, and commits to an unknown topic fail, in every version.
 func TestOffsetsBelongToATopicID(t *testing.T) {
 	ts := newTestServer(t, nil)
-	ts.setImage(withTopic(t, ts.image(), group.OffsetsTopic, 9, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+	ts.setImage(withTopic(t, ts.image(), fsm.OffsetsTopic, 9, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 	offset := int64(0)
 	eachVersion(t, offsetCommitAPI.served, func(t *testing.T, version int16) {
 		offset++

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -66,7 +65,7 @@ func serversWithAndWithoutFoo(t *testing.T) (with, without *testServer) {
 		c.Controller = struct{ Controller }{}
 	}
 	with, without = newTestServer(t, configure), newTestServer(t, configure)
-	with.setImage(withTopic(t, with.image(), group.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+	with.setImage(withTopic(t, with.image(), fsm.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 	key := make([]byte, 32)
 	with.applyRecords(t, &metadatav1.Record{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
 		Name: "foo", Mechanism: int32(fsm.ScramSHA256), Iterations: 4096, Salt: key, StoredKey: key, ServerKey: key,
@@ -115,7 +114,7 @@ func TestUserWithoutRightsCannotTellWhatExists(t *testing.T) {
 			t.Error(leak)
 		}
 		// A right on the group reveals nothing about the topics that it reads.
-		without.setImage(withTopic(t, without.image(), group.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+		without.setImage(withTopic(t, without.image(), fsm.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 		with.allow(t, authorizer.All, authorizer.Group("*"))
 		without.allow(t, authorizer.All, authorizer.Group("*"))
 		synctest.Wait()

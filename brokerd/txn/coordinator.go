@@ -74,7 +74,7 @@ func New(cfg Config) *Coordinator {
 func (c *Coordinator) newMachine(_ fsm.PartitionID, leaderEpoch int32) machine.Machine {
 	return state.New(state.Config{
 		Limits: c.cfg.Limits, Budget: c.budget, CoordinatorEpoch: leaderEpoch, FirstConnection: c.cfg.NextConnection(),
-		OffsetsTopic: group.OffsetsTopic, GroupPartition: group.PartitionOf, Blocked: c.blocked.add,
+		OffsetsTopic: fsm.OffsetsTopic, GroupPartition: group.PartitionOf, Blocked: c.blocked.add,
 	})
 }
 

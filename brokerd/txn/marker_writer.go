@@ -60,7 +60,7 @@ func (w *MarkerWriter) write(ctx context.Context, writes []markerWrite) {
 	for i := range writes {
 		switch m := &writes[i]; {
 		case m.err != nil:
-		case m.topic == group.OffsetsTopic:
+		case m.topic == fsm.OffsetsTopic:
 			if started++; started%groupMarkersMax == 0 {
 				groups.Wait()
 			}

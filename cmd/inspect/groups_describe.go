@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	groups "github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -28,7 +27,7 @@ const (
 // If __consumer_offsets does not exist, it skips the request, because FindCoordinator would create that topic.
 func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
 	g := Group{Group: name, Err: kerr.GroupIDNotFound}
-	there, err := a.hasTopic(ctx, groups.OffsetsTopic)
+	there, err := a.hasTopic(ctx, fsm.OffsetsTopic)
 	if errors.Is(err, kerr.TopicAuthorizationFailed) { // the rights on the group are enough, as for Kafka's tool
 		there, err = true, nil
 	}
