@@ -63,6 +63,7 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 		FailedReplicas: b.failedReplicas(img),
 		MetadataError:  healthText(cmp.Or(b.metadata.Frozen(), b.metadata.Alarm())),
 	}
+	h.MissingInternalTopics = b.server.MissingInternalTopics(img)
 	addGivenUp(h, b.replicas.GivenUp())
 	b.addTransactions(h)
 	if cause := b.exitError.Load(); cause != nil {

@@ -100,7 +100,7 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 			a.mu.Unlock()
 		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
-			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", e.GetMessage())
+			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", refusalText(t.GetName(), e))
 			if isInternalTopic(t.GetName()) {
 				sleep.For(ctx, refusalPause)
 			}
@@ -164,21 +164,33 @@ func (a *autoCreator) stop() {
 	a.running.Wait()
 }
 
-// coordinatorTopicStatus explains to a client why __consumer_offsets or __transaction_state does not exist.
-func (a *autoCreator) coordinatorTopicStatus(name string) string {
+// refusal returns the error of the last attempt to create an internal topic, or nil.
+func (a *autoCreator) refusal(name string) *controllerv1.Error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	e := a.refusals[name]
+	return a.refusals[name]
+}
+
+// coordinatorTopicStatus explains to a client why __consumer_offsets or __transaction_state does not exist.
+func (a *autoCreator) coordinatorTopicStatus(name string) string {
+	e := a.refusal(name)
 	if e == nil || e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
 		return name + " is being created"
 	}
-	text := "cannot create " + name + ": " + e.GetMessage()
-	switch {
-	case e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR:
-		return text
-	case name == fsm.OffsetsTopic:
-		return text + "; start more brokers or lower offsets.topic.replication.factor"
-	default:
-		return text + "; start more brokers or lower transaction.state.log.replication.factor"
+	return "cannot create " + name + ": " + refusalText(name, e)
+}
+
+// refusalText returns the controller's message. If brokers are missing, it adds the key that asks for them.
+func refusalText(topic string, e *controllerv1.Error) string {
+	if e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR {
+		return e.GetMessage()
 	}
+	key := "default.replication.factor"
+	switch topic {
+	case fsm.OffsetsTopic:
+		key = "offsets.topic.replication.factor"
+	case fsm.TransactionsTopic:
+		key = "transaction.state.log.replication.factor"
+	}
+	return e.GetMessage() + "; start more brokers or lower " + key
 }

@@ -39,14 +39,36 @@ func (s *Server) createCoordinatorTopic(ctx context.Context, c *call, name strin
 	if _, exists := img.TopicByName(name); exists {
 		return
 	}
-	settings := s.config.OffsetsTopic
-	if name == fsm.TransactionsTopic {
-		settings = s.config.TransactionsTopic
-	}
-	s.autoCreate.start([]*controllerv1.CreatableTopic{settings.creatable(img, name)}, c)
+	s.autoCreate.start([]*controllerv1.CreatableTopic{s.coordinatorTopic(name).creatable(img, name)}, c)
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
 	s.autoCreate.await(ctx, name)
+}
+
+func (s *Server) coordinatorTopic(name string) CoordinatorTopic {
+	if name == fsm.TransactionsTopic {
+		return s.config.TransactionsTopic
+	}
+	return s.config.OffsetsTopic
+}
+
+// MissingInternalTopics returns the internal topics that were refused for lack of brokers, and would be refused again.
+// It omits a topic that no client has needed, because many clusters never use transactions.
+func (s *Server) MissingInternalTopics(img *fsm.Image) (names []string) {
+	var usable int32
+	for b := range img.Brokers() {
+		if b.AcceptsReplicas() {
+			usable++
+		}
+	}
+	for _, name := range []string{fsm.OffsetsTopic, fsm.TransactionsTopic} {
+		_, exists := img.TopicByName(name)
+		refused := s.autoCreate.refusal(name).GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR
+		if refused && !exists && s.coordinatorTopic(name).creatable(img, name).GetReplicationFactor() > usable {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // creatable returns the definition of the topic. Fenced brokers count toward the default replication factor, so that a

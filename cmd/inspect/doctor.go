@@ -30,6 +30,7 @@ const (
 	ProblemLink         ProblemKind = "link"
 	ProblemReplication  ProblemKind = "replication"
 	ProblemReassignment ProblemKind = "reassignment"
+	ProblemCoordinator  ProblemKind = "coordinator"
 	ProblemTransaction  ProblemKind = "transaction"
 	ProblemGivenUp      ProblemKind = "given_up"
 	ProblemClock        ProblemKind = "clock"
@@ -41,7 +42,7 @@ const (
 var causesFirst = []ProblemKind{
 	ProblemTwoQuorums, ProblemRolledBack, ProblemCertificate, ProblemRefused, ProblemWrongCluster, ProblemNoMajority,
 	ProblemVersion, ProblemDisk, ProblemLostDisk, ProblemAddress, ProblemNodeDown, ProblemNotReady, ProblemLink,
-	ProblemReplication, ProblemReassignment, ProblemTransaction, ProblemGivenUp, ProblemClock,
+	ProblemReplication, ProblemReassignment, ProblemCoordinator, ProblemTransaction, ProblemGivenUp, ProblemClock,
 }
 
 func (k ProblemKind) rank() int { return slices.Index(causesFirst, k) }

@@ -75,10 +75,15 @@ func hangingProblem(hanging []OpenTransaction) *Problem {
 		more = fmt.Sprintf(" (and %d more)", len(hanging)-1)
 	}
 	args := fmt.Sprintf("%s --start-offset %d", t.PartitionName(), t.StartOffset)
+	producer := fmt.Sprint("producer ", t.ProducerID)
+	if t.Owner != nil {
+		producer += fmt.Sprintf(" (transactional id %q)", t.Owner.TransactionalID)
+	}
 	return newProblem(ProblemTransaction,
-		fmt.Sprintf("stop the producer and run `skiff txn abort %s`; if the transaction was committed in other partitions, run `skiff txn commit %s` instead", args, args),
-		"a transaction of producer %d hangs in %s%s: no coordinator has it, so read_committed consumers and compaction stop at offset %d",
-		t.ProducerID, t.PartitionName(), more, t.StartOffset)
+		fmt.Sprintf("stop the producer; if read_committed consumers get the transaction's records from another partition, run `skiff txn commit %[1]s`, "+
+			"otherwise `skiff txn abort %[1]s`; `skiff txn hanging` has the details", args),
+		"a transaction of %s hangs in %s%s: no coordinator has it, so read_committed consumers and compaction stop at offset %d",
+		producer, t.PartitionName(), more, t.StartOffset)
 }
 
 // overdueProblem describes a transaction that is not known to hang, but should have ended.

@@ -266,6 +266,9 @@ func (s Quorum) notes() []string {
 	if known := s.reference(); known != nil && s.level(known) < fsm.NewestLevel {
 		notes = append(notes, fmt.Sprintf("the cluster is at %[1]s %[2]d; when every node is upgraded, run `skiff feature upgrade %[1]s=%[3]d --dry-run`",
 			fsm.FeatureVersion, s.level(known), fsm.NewestLevel))
+		if s.level(known) < fsm.Level3 {
+			notes = append(notes, "until then, the brokers refuse transactions and consumers with group.protocol=consumer")
+		}
 	}
 	for _, n := range s.Nodes {
 		if ms := n.result.Status.GetCertificateExpiresMs(); ms != 0 {

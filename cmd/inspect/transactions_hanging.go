@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -148,7 +149,9 @@ func (c *Cluster) ResolveTransaction(ctx context.Context, how Resolution) (r Res
 	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
 		r.Value = OpenTransaction{Topic: how.Topic, Partition: how.Partition, StartOffset: how.StartOffset}
 		open, err := admin.openTransactions(ctx, kadm.TopicsSet{how.Topic: {how.Partition: {}}})
-		if err != nil {
+		if refused, ok := errors.AsType[*kerr.Error](err); ok {
+			return exit.Failed(advice.ForError(refused), "%s: %s", r.Value.PartitionName(), advice.KafkaMessage(refused, ""))
+		} else if err != nil {
 			return err
 		}
 		notOpen := exit.Failed("`skiff txn hanging` lists the hanging transactions",

@@ -139,6 +139,7 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		}
 		expectExit(t, f.txnHanging(), "typo", exit.CodeFailed, "skiff topic list")
 		expectExit(t, f.txnResolve(false), "orders-0", exit.CodeUsage, "--start-offset")
+		expectExit(t, f.txnResolve(false), "orders-9 --start-offset 0 --yes", exit.CodeFailed, "orders-9: UNKNOWN_TOPIC_OR_PARTITION")
 		expectExit(t, f.txnResolve(false), "orders-0 --start-offset 7 --yes", exit.CodeFailed, "no open transaction")
 		expectExit(t, f.txnResolve(false), "orders-0 --start-offset 1 --yes", exit.CodeFailed, `state Ongoing, with the transactional id "live"`)
 		if err := live.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
@@ -149,6 +150,7 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 
 		runAdvice(t, c, "abort", "", "orders-0")
 		checkCommitted(t, c, "live")
+		checkDoctor(t, c, inspect.ProblemTransaction, `(transactional id "damaged") hangs in orders-1`)
 		runAdvice(t, c, "commit", "", "orders-1")
 		checkCommitted(t, c, "damaged", "live")
 		checkDoctor(t, c, inspect.ProblemTransaction, "skiff txn list --state Blocked")

@@ -417,8 +417,11 @@ type BrokerHealth struct {
 	TransactionalIdBytesMax int64 `protobuf:"varint,23,opt,name=transactional_id_bytes_max,json=transactionalIdBytesMax,proto3" json:"transactional_id_bytes_max,omitempty"`
 	// blocked_transactional_ids lists the ids whose last record is malformed.
 	BlockedTransactionalIds []string `protobuf:"bytes,24,rep,name=blocked_transactional_ids,json=blockedTransactionalIds,proto3" json:"blocked_transactional_ids,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// missing_internal_topics lists the internal topics that a client has needed, but that lack brokers for their
+	// replication factor.
+	MissingInternalTopics []string `protobuf:"bytes,25,rep,name=missing_internal_topics,json=missingInternalTopics,proto3" json:"missing_internal_topics,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *BrokerHealth) Reset() {
@@ -559,6 +562,13 @@ func (x *BrokerHealth) GetTransactionalIdBytesMax() int64 {
 func (x *BrokerHealth) GetBlockedTransactionalIds() []string {
 	if x != nil {
 		return x.BlockedTransactionalIds
+	}
+	return nil
+}
+
+func (x *BrokerHealth) GetMissingInternalTopics() []string {
+	if x != nil {
+		return x.MissingInternalTopics
 	}
 	return nil
 }
@@ -1280,7 +1290,7 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\fHealthReport\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12/\n" +
-	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xc1\x06\n" +
+	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xf9\x06\n" +
 	"\fBrokerHealth\x12!\n" +
 	"\fbroker_epoch\x18\x01 \x01(\x03R\vbrokerEpoch\x12<\n" +
 	"\vdirectories\x18\x02 \x03(\v2\x1a.quorum.v1.DirectoryHealthR\vdirectories\x12>\n" +
@@ -1299,7 +1309,8 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\x10old_transactions\x18\x15 \x03(\v2\x19.quorum.v1.OldTransactionR\x0foldTransactions\x124\n" +
 	"\x16transactional_id_bytes\x18\x16 \x01(\x03R\x14transactionalIdBytes\x12;\n" +
 	"\x1atransactional_id_bytes_max\x18\x17 \x01(\x03R\x17transactionalIdBytesMax\x12:\n" +
-	"\x19blocked_transactional_ids\x18\x18 \x03(\tR\x17blockedTransactionalIds\"\xbe\x01\n" +
+	"\x19blocked_transactional_ids\x18\x18 \x03(\tR\x17blockedTransactionalIds\x126\n" +
+	"\x17missing_internal_topics\x18\x19 \x03(\tR\x15missingInternalTopics\"\xbe\x01\n" +
 	"\x0eOldTransaction\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12\x1f\n" +

@@ -1,0 +1,62 @@
+package inspect
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+)
+
+// internalTopics describes the topics in which the coordinators store their state.
+var internalTopics = []struct{ name, clients, content, replicasKey string }{
+	{fsm.OffsetsTopic, "consumer groups", "committed offsets", "offsets.topic.replication.factor"},
+	{fsm.TransactionsTopic, "transactional producers", "transactional ids", "transaction.state.log.replication.factor"},
+}
+
+// missingInternalTopics returns a problem for each internal topic that clients wait for. Most clients only report a
+// timeout.
+func (s *brokerSurvey) missingInternalTopics() (list []*Problem) {
+	for _, t := range internalTopics {
+		_, exists := s.image.TopicByName(t.name) // a report can be older than the topic
+		i := slices.IndexFunc(s.brokers, func(b *probedBroker) bool { return slices.Contains(b.current().GetMissingInternalTopics(), t.name) })
+		if !exists && i >= 0 {
+			b := s.brokers[i]
+			list = append(list, newProblem(ProblemCoordinator, "start more brokers, or lower "+t.replicasKey+" and restart the brokers",
+				"%s cannot start: %s cannot create %s, because its replication factor exceeds the number of usable brokers", t.clients, b.name(), t.name).of(b.ID))
+		}
+	}
+	return list
+}
+
+// uncompactedInternalTopics finds the internal topics that an operator has created or altered with another cleanup
+// policy. Retention would delete records that are still current, and no cleanup would fill the disk.
+func (s *brokerSurvey) uncompactedInternalTopics() (list []*Problem) {
+	for _, t := range internalTopics {
+		if _, exists := s.image.TopicByName(t.name); !exists {
+			continue
+		}
+		if settings := topicconfig.Of(s.image, nil, t.name); settings.Delete || !settings.Compact {
+			list = append(list, newProblem(ProblemCoordinator, "run `skiff topic alter "+t.name+" --config cleanup.policy=compact`",
+				"the cleanup.policy of %s is not compact, so it loses %s to retention, or grows without limit", t.name, t.content))
+		}
+	}
+	return list
+}
+
+// transactionsTopicNotes names the configs with which __transaction_state can lose a decision. They are not problems,
+// because an operator may have chosen speed or availability.
+func (s *brokerSurvey) transactionsTopicNotes() (notes []string) {
+	if _, exists := s.image.TopicByName(fsm.TransactionsTopic); !exists {
+		return nil
+	}
+	const note = "%[1]s lacks %[2]s, so %[3]s can tear a transaction; run `skiff topic alter %[1]s --config %[2]s`"
+	settings := topicconfig.Of(s.image, nil, fsm.TransactionsTopic)
+	if !settings.Durable {
+		notes = append(notes, fmt.Sprintf(note, fsm.TransactionsTopic, "flush.messages=1", "a power failure"))
+	}
+	if settings.UncleanLeaderElection {
+		notes = append(notes, fmt.Sprintf(note, fsm.TransactionsTopic, "unclean.leader.election.enable=false", "an election"))
+	}
+	return notes
+}
