@@ -19,7 +19,7 @@ import (
 
 var kafkaLibs = flag.String("kafka", "", "directory with the jars of Apache Kafka; `make long SUITE=torn-kafka` sets it")
 
-// runTime gives about ten torn transactions on two cores.
+// runTime gives about a hundred late EndTxn on two cores. Only some of them tear a transaction.
 const runTime = 30 * time.Second
 
 // startKafka starts one process that is a broker and the controller, and returns its address.
