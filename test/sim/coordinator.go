@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/group"
 	groupstate "github.com/skiffmq/skiff/brokerd/group/state"
+	consumergroup "github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/shard"
@@ -289,8 +292,10 @@ func (c *coordinator) runJob(j machine.Job) {
 	case *txnstate.ProducerIDJob:
 		s.txns.producerIDs++
 		job.ID = s.txns.producerIDs
-	case interface{ Run() }:
-		job.Run()
+	case *consumergroup.Job:
+		job.Run(context.Background())
+	default:
+		panic(fmt.Sprintf("the simulator cannot run a job of type %T", j))
 	}
 	c.after(s.between(0, 50*time.Millisecond), finished)
 }
