@@ -101,7 +101,7 @@ func TestCoordinatorsSendNoSequences(t *testing.T) {
 	ps := newProducers(10)
 	ps.update(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 7}, 0)
 	commit := recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrTransactional}
-	verified := Verification{entry: ps.verificationEntry(TxnWrite{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1}, 0)}.Confirmed(0)
+	verified := Verification{entry: ps.verificationEntry(TxnWrite{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1}, 0), producerEpoch: 2}.Confirmed(0)
 	if _, err := ps.check(commit, AppendOptions{Origin: OriginCoordinator, Verification: verified}); err != nil {
 		t.Fatal(err)
 	}
