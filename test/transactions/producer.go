@@ -182,7 +182,7 @@ func retry(ctx context.Context, request func() error) error {
 	for {
 		err := request()
 		refusal, refused := errors.AsType[*kerr.Error](err)
-		if err == nil || refused && !refusal.Retriable && refusal != kerr.ConcurrentTransactions || !sleep.For(ctx, backoff) { //nolint:errorlint // AsType has unwrapped it
+		if err == nil || refused && !refusal.Retriable && refusal != kerr.ConcurrentTransactions || !sleep.For(ctx, backoff) {
 			return err
 		}
 	}
