@@ -111,7 +111,7 @@ final class Broker extends Server {
 
     private Object sharedServer(String method, Object[] args) throws Exception {
         return switch (method) {
-            case "loader" -> Facade.of(MetadataLoader.class, "lastAppliedOffset", metadataOffset());
+            case "loader" -> isAlive() ? Facade.of(MetadataLoader.class, "lastAppliedOffset", metadataOffset()) : null;
             case "raftManager" -> Facade.of(KafkaRaftManager.class, this::raftManager);
             case "snapshotEmitter", "controllerServerMetrics" -> UNKNOWN;
             default -> Hooks.ORIGINAL;
