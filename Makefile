@@ -130,7 +130,7 @@ generate: tools ## generate Go from the schema and docs/reference from the code;
 	go mod tidy
 
 .PHONY: ci
-ci: ## run everything that a change must pass; about 25 minutes
+ci: ## run everything that a change must pass; about 30 minutes
 	@.ci/run
 
 # Rare chores. HACKING.md says when they are needed.
