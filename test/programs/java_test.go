@@ -24,15 +24,17 @@ func TestTransactionalMessageCopierCopiesEachRecordOnce(t *testing.T) {
 	const step = 1000
 	input := numbers(0, 4*step)
 	c.produce("in", input)
-	copier := func() *harness.Process {
+	copier := func(timeoutMs string) *harness.Process {
 		return java(t, libs, "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", c.servers(),
 			"--input-topic", "in", "--input-partition", "0", "--output-topic", "out", "--consumer-group", "copier",
-			"--transactional-id", "copier", "--transaction-size", "20", "--enable-random-aborts")
+			"--transactional-id", "copier", "--transaction-size", "20", "--transaction-timeout", timeoutMs, "--enable-random-aborts")
 	}
-	first := copier()
+	// A copier reads its position before it calls initTransactions. If the killed one has offsets in an open transaction,
+	// the next one waits for the timeout of that transaction. It exits after 60 s, so that timeout must be shorter.
+	first := copier("15000")
 	c.awaitRecords("out", true, 1)
 	first.Kill()
-	second := copier()
+	second := copier("60000")
 	for i := range 3 {
 		c.awaitRecords("out", true, i*step/2+step/2)
 		c.bounce(i)
