@@ -33,6 +33,8 @@ type Group struct {
 	classicMembers            int
 	// idBytes is the size of all member ids.
 	idBytes int
+	// unresolved counts the members whose regular expression has no resolution.
+	unresolved int32
 
 	// The rest is not in the log. hashed is the hash of the subscribed topics in the image at hashedAt, or at no image if
 	// that is -1.
@@ -140,14 +142,7 @@ func (g *Group) EmptySince() time.Time { return time.UnixMilli(g.targetEpoch.tim
 func (g *Group) Subscribes(topic string) bool { return g.topics[topic] > 0 }
 
 // IsResolved reports whether the topics of all regular expressions are known.
-func (g *Group) IsResolved() bool {
-	for regex := range g.regexes {
-		if g.resolved[regex] == nil {
-			return false
-		}
-	}
-	return true
-}
+func (g *Group) IsResolved() bool { return g.unresolved == 0 }
 
 // Tombstones returns the records that delete the group.
 func (g *Group) Tombstones() []machine.Record {
@@ -245,6 +240,9 @@ func (g *Group) countProfile(m *member, n int32) {
 	g.countTopics(m.topics, n)
 	if m.regex != "" {
 		g.regexes.add(m.regex, n)
+		if g.resolved[m.regex] == nil {
+			g.unresolved += n
+		}
 	}
 	if m.preferred != "" {
 		g.votes.add(m.preferred, n)
@@ -285,11 +283,13 @@ func (g *Group) setResolution(regex string, v value) (old value) {
 		old = r
 		g.countTopics(r.topics, -1)
 		g.resolvedBytes -= namesBytes(r.topics)
+		g.unresolved += g.regexes[regex]
 		delete(g.resolved, regex)
 	}
 	if r, ok := v.(*resolution); ok {
 		g.countTopics(r.topics, 1)
 		g.resolvedBytes += namesBytes(r.topics)
+		g.unresolved -= g.regexes[regex]
 		g.resolved[regex] = r
 	}
 	return old
