@@ -312,3 +312,33 @@ func TestCountsFollowTheGroups(t *testing.T) {
 		t.Fatalf("%+v is left after Release", sum)
 	}
 }
+
+// A static member that restarts with the same profile can still grow, by its member id.
+func TestTheNewIDOfAStaticMemberCountsAgainstTheBudget(t *testing.T) {
+	w := newWorld(t)
+	budget := limited{ledger{}, new(3 * consumer.MemberOverhead)}
+	w.groups = New(w.limits, budget, rand.New(rand.NewPCG(1, 2)))
+	w.groups.Loaded(w.now, w.image)
+	join := func(id string) *kerr.Error {
+		req, code := joinBeat("g", id), int16(0)
+		req.InstanceID = new("i")
+		w.heard = func(_ string, _ kmsg.Request, r kmsg.Response) {
+			code = r.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode
+		}
+		w.ask("client", req)
+		return kerr.TypedErrorForCode(code)
+	}
+	if err := join("a"); err != nil {
+		t.Fatal(err)
+	}
+	away := plainBeat("g", "a", -2)
+	away.InstanceID = new("i")
+	w.beat(away)
+	if err := join(strings.Repeat("x", 1<<15-1)); err != kerr.CoordinatorNotAvailable {
+		t.Fatalf("a long id gets %v, and the budget has %v of %d", err, budget.ledger, *budget.bytesMax)
+	}
+	*budget.bytesMax = 0
+	if err := join("b"); err != nil {
+		t.Fatalf("an id of the same length gets %v", err)
+	}
+}

@@ -188,7 +188,7 @@ func (h *Heartbeat) profile(c *machine.Call, old *profile) *profile {
 
 // admits checks that the group has room for a member with profile p, which takes the place of old.
 func (d *Draft) admits(old member, id string, p *profile) *Refusal {
-	if p == old.profile {
+	if p == old.profile && len(id) <= len(old.id) { // a static member can come back with a longer id
 		return nil
 	}
 	if old.id == "" && len(d.g.members) >= d.env.MembersMax {
