@@ -162,3 +162,27 @@ func BenchmarkTransaction(b *testing.B) {
 	}
 	b.ReportMetric(float64(writes)/float64(b.N), "writes/op")
 }
+
+// Every addition of a client is a write. One that always waits behind the previous must not keep a transaction open.
+func TestRepeatedAdditionsDoNotDelayTheTimeout(t *testing.T) {
+	img := testImage(t)
+	topic, _ := img.TopicByName("a")
+	p, _ := partitionOf(topic, 0)
+	s, now := loaded(t, &testBudget{}, img, "t"), testStart
+	add := func() machine.Effects {
+		return s.Handle(now, &machine.Call{Request: addRequest("t", producer{1, 0}, p)})
+	}
+	for write := add().Writes[0]; s.entries["t"].phase != prepareAbort; {
+		if now = now.Add(100 * time.Millisecond); now.Sub(testStart) > time.Hour {
+			t.Fatalf("after an hour, a transaction with a timeout of a minute is %v", s.entries["t"].phase)
+		}
+		s.Tick(now)
+		add()
+		if e := s.CompleteWrite(now, write, machine.Outcome{InLog: true}); len(e.Writes) > 0 {
+			write = e.Writes[0]
+		}
+	}
+	if open := now.Sub(testStart); open < time.Minute || open > time.Minute+time.Second {
+		t.Fatalf("the transaction was aborted after %s", open)
+	}
+}

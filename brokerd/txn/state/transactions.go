@@ -100,7 +100,7 @@ func (s *Transactions) Handle(now time.Time, c *machine.Call) machine.Effects {
 // advance does everything that an active id can do now. Every event for an id ends with it.
 func (s *Transactions) advance(e *entry) {
 	s.refuseOverdue(e)
-	for len(e.waiting) > 0 && e.ready() {
+	for len(e.waiting) > 0 && e.ready() && !s.addsTooLate(e) {
 		s.serve(e)
 	}
 	if at, ok := s.maintenanceTime(e); ok && !s.now.Before(at) {
