@@ -63,11 +63,12 @@ linters:
             - github.com/skiffmq/skiff/internal/invariants
         groups:
           list-mode: strict
-          files: ["**/brokerd/group/state/**", "**/brokerd/txn/state/**", "**/brokerd/shard/machine/**", "!$test"]
+          files: ["**/brokerd/group/state/**", "**/brokerd/txn/state/**", "**/brokerd/shard/machine/**", "**/brokerd/pattern/**", "!$test"]
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/group/state/
             - github.com/skiffmq/skiff/brokerd/shard/machine
+            - github.com/skiffmq/skiff/brokerd/pattern
             - github.com/twmb/franz-go/pkg/kbin
             - github.com/skiffmq/skiff/brokerd/partlog$ # only for values that pass through to an append
             - github.com/skiffmq/skiff/brokerd/recordbatch
@@ -136,7 +137,7 @@ linters:
     rules:
       # The clock, randomness and I/O are forbidden only in the pure packages, and only outside their tests.
       - linters: [forbidigo]
-        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|recovery)/[^/]+|brokerd/(group/state(/(assignor|consumer))?|txn/state|shard/machine)/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
+        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|recovery)/[^/]+|brokerd/(group/state(/(assignor|consumer))?|txn/state|shard/machine|pattern)/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
         text: pure package
       - linters: [forbidigo]
         path: _test\.go$

@@ -3,7 +3,6 @@ package txn
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/brokerd/pattern"
 	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/brokerd/txn/state"
@@ -25,8 +25,6 @@ const (
 	callTimeout = 5 * time.Second
 	// producerIDTimeout bounds the wait for a block of producer ids.
 	producerIDTimeout = 10 * time.Second
-	// patternLengthMax bounds the pattern of ListTransactions, because compiling expands repetitions such as x{1000}.
-	patternLengthMax = 1 << 10
 )
 
 // Config configures a Coordinator. Limits and BytesMax are optional.
@@ -134,8 +132,8 @@ func (c *Coordinator) Verify(ctx context.Context, v state.Verification) state.Ve
 // id, because a slow pattern would reveal the id by the time that it takes.
 func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsRequest, visible func(id string) bool) *kmsg.ListTransactionsResponse {
 	all := req.ResponseKind().(*kmsg.ListTransactionsResponse)
-	pattern, ok := compilePattern(req.TransactionalIDPattern)
-	if !ok {
+	matches, err := compilePattern(req.TransactionalIDPattern)
+	if err != nil {
 		all.ErrorCode = kerr.InvalidRegularExpression.Code
 		return all
 	}
@@ -155,7 +153,7 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsReques
 			if ctx.Err() != nil {
 				return state.Refuse(req, kerr.CoordinatorNotAvailable).(*kmsg.ListTransactionsResponse)
 			}
-			if visible(t.TransactionalID) && (pattern == nil || matchesAll(pattern, t.TransactionalID)) {
+			if visible(t.TransactionalID) && matches(t.TransactionalID) {
 				all.TransactionStates = append(all.TransactionStates, t)
 			}
 		}
@@ -163,25 +161,12 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListTransactionsReques
 	return all
 }
 
-// compilePattern returns nil for a missing or empty pattern, which matches every id.
-func compilePattern(text *string) (*regexp.Regexp, bool) {
+// compilePattern returns a function that accepts every id if the pattern is missing or empty.
+func compilePattern(text *string) (matches func(id string) bool, err error) {
 	if text == nil || *text == "" {
-		return nil, true
+		return func(string) bool { return true }, nil
 	}
-	if len(*text) > patternLengthMax {
-		return nil, false
-	}
-	pattern, err := regexp.Compile(*text)
-	if err != nil {
-		return nil, false
-	}
-	pattern.Longest()
-	return pattern, true
-}
-
-func matchesAll(pattern *regexp.Regexp, id string) bool {
-	match := pattern.FindStringIndex(id)
-	return match != nil && match[1]-match[0] == len(id)
+	return pattern.Compile(*text)
 }
 
 // Stats describes the ids that this broker coordinates.

@@ -12,18 +12,10 @@ import (
 	"github.com/skiffmq/skiff/brokerd/txn/state"
 )
 
-func TestPatternMatchesTheWholeID(t *testing.T) {
-	for text, want := range map[string]bool{"app-1": true, "app": false, "pp-1": false, "app|app-1": true, "a.*?": true} {
-		if pattern, ok := compilePattern(&text); !ok || matchesAll(pattern, "app-1") != want {
-			t.Errorf("%s: valid %t, want a match: %t", text, ok, want)
-		}
-	}
-}
-
 func TestListValidatesItsFilters(t *testing.T) {
 	c := New(Config{Logger: hclog.NewNullLogger()})
 	for pattern, valid := range map[string]bool{
-		"": true, "(": false, strings.Repeat("x", patternLengthMax): true, strings.Repeat("x", patternLengthMax+1): false,
+		"": true, "(": false, "app-.*": true, strings.Repeat("x", 9<<10): false, "(?i)[" + strings.Repeat("B-\U0001e942", 169) + "]": false,
 	} {
 		resp := c.List(t.Context(), &kmsg.ListTransactionsRequest{TransactionalIDPattern: &pattern, StateFilters: []string{"Dead", "Open"}}, nil)
 		if valid != (resp.ErrorCode != kerr.InvalidRegularExpression.Code) || valid && !slices.Equal(resp.UnknownStateFilters, []string{"Open"}) {

@@ -70,6 +70,7 @@ var layers = []string{
 	"brokerd/metadata",
 	"brokerd/stray",
 	"brokerd/replica",
+	"brokerd/pattern",
 	"brokerd/shard/machine",
 	"brokerd/shard",
 	"brokerd/group/state/assignor",

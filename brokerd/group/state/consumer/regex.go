@@ -2,27 +2,13 @@ package consumer
 
 import (
 	"context"
-	"regexp"
-	"regexp/syntax"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/skiffmq/skiff/brokerd/pattern"
 	"github.com/skiffmq/skiff/fsm"
 )
-
-const (
-	// regexBytesMax bounds the text of a regular expression. It is enough for a few hundred alternatives.
-	regexBytesMax = 8 << 10
-	// regexSizeMax bounds a regular expression after its repetitions are written out. Matching takes time in proportion.
-	regexSizeMax = 16 << 10
-	// regexUnicodeMax bounds the matches of unicodeElement. Parsing one can take milliseconds, for example a wide range
-	// that ignores case. Topic names are ASCII, so a subscription does not need them.
-	regexUnicodeMax = 8
-)
-
-// unicodeElement matches a Unicode class, a code point in braces, or a character outside ASCII.
-var unicodeElement = regexp.MustCompile(`\\[pP]|\\x\{|[^[:ascii:]]`)
 
 // resolution is the record of the topics that a regular expression matches.
 type resolution struct {
@@ -42,31 +28,10 @@ func (g *Group) matches(regex string) []string {
 
 // checkRegex validates a regular expression without compiling it.
 func checkRegex(regex string) *Refusal {
-	if len(regex) > regexBytesMax {
-		return refuse(kerr.InvalidRegularExpression, "the regular expression has %d bytes, and the limit is %d", len(regex), regexBytesMax)
-	}
-	if len(unicodeElement.FindAllStringIndex(regex, regexUnicodeMax+1)) > regexUnicodeMax {
-		return refuse(kerr.InvalidRegularExpression, "the regular expression has more than %d Unicode classes or characters; use ASCII, as topic names do", regexUnicodeMax)
-	}
-	parsed, err := syntax.Parse(regex, syntax.Perl)
-	if err != nil {
-		return refuse(kerr.InvalidRegularExpression, "%.200q is not a valid RE2 regular expression: %.200v", regex, err)
-	}
-	if size := expandedSize(parsed); size > regexSizeMax {
-		return refuse(kerr.InvalidRegularExpression, "the regular expression repeats to %d elements, and the limit is %d", size, regexSizeMax)
+	if err := pattern.Check(regex); err != nil {
+		return refuse(kerr.InvalidRegularExpression, "%v", err)
 	}
 	return nil
-}
-
-func expandedSize(re *syntax.Regexp) int {
-	size := 1
-	if re.Op == syntax.OpLiteral {
-		size = len(re.Rune)
-	}
-	for _, sub := range re.Sub {
-		size += expandedSize(sub)
-	}
-	return size * max(1, re.Min, re.Max) // the parser limits the product of nested repetitions to 1000
 }
 
 // Job resolves a regular expression. It visits every topic of the cluster, so it does not run on the shard's goroutine.
@@ -83,11 +48,10 @@ type Job struct {
 // Run finds the topics whose whole name matches, and that the member who caused the job may describe. It
 // checks the right first, so that its duration reveals nothing about hidden names. It stops early when ctx ends.
 func (j *Job) Run(ctx context.Context) {
-	re, err := regexp.Compile(j.regex)
+	matches, err := pattern.Compile(j.regex)
 	if err != nil {
 		return // only a record from another writer can have it; such an expression matches nothing
 	}
-	re.Longest()
 	for t := range j.image.Topics() { // sorted by name
 		if ctx.Err() != nil {
 			return
@@ -96,7 +60,7 @@ func (j *Job) Run(ctx context.Context) {
 		if j.mayDescribe != nil && !j.mayDescribe(name) {
 			continue
 		}
-		if at := re.FindStringIndex(name); at != nil && at[1]-at[0] == len(name) {
+		if matches(name) {
 			j.topics = append(j.topics, name)
 		}
 	}
