@@ -69,8 +69,8 @@ func (d *Draft) checkBudget(old member, id string, p *profile) *Refusal {
 // hasRoomForTarget reports whether the budget allows a new target. A subscription is checked too, but its partitions
 // count only once they are in a target.
 //
-// A group that at most doubles always passes. So its members take over the partitions of one that has left, also while
-// the budget is exhausted.
+// A group that at most doubles always passes. So if up to half of the partitions lose their owner, the other members
+// take them over also while the budget is exhausted. Beyond that the group waits for memory (ADR 0051).
 func (d *Draft) hasRoomForTarget(host string) bool {
 	g := d.g
 	held, needed := 0, 0
