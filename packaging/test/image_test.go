@@ -19,6 +19,9 @@ func TestOneRunLineServesKcat(t *testing.T) {
 	client.produce(t, "hello")
 	client.expect(t, "hello")
 	t.Logf("from loading the image to the first record: %v", time.Since(begin))
+	// One broker is enough for a transaction. kcat reads only committed records.
+	kcat(client.with("-X", "transactional.id=first")).produce(t, "committed")
+	client.expect(t, "hello", "committed")
 
 	if uid := run(t, "podman", "exec", name, "id", "-u"); uid != "1001" {
 		t.Errorf("user id %s, want 1001", uid)
