@@ -44,24 +44,31 @@ func (m *crowdMember) partitions() []int32 {
 	return m.owned[0].Partitions
 }
 
-// beat sends one heartbeat, and reports whether it changed the member.
-func (m *crowdMember) beat(ctx context.Context, client *kgo.Client) (changed bool, err error) {
-	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = "g", m.id, m.epoch, 60_000
-	req.SubscribedTopicNames, req.Topics = []string{"t"}, append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, m.owned...)
+// sendHeartbeat sends a heartbeat, and retries while the coordinator moves or loads its partition. franz-go does that
+// for other requests, but not for this one.
+func sendHeartbeat(ctx context.Context, client *kgo.Client, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	resp, err := req.RequestWith(ctx, client)
-	for try := 0; try < 30 && (err != nil || kerr.IsRetriable(kerr.ErrorForCode(resp.ErrorCode))); try++ { // the coordinator moves
+	for try := 0; try < 30 && (err != nil || kerr.IsRetriable(kerr.ErrorForCode(resp.ErrorCode))); try++ {
 		time.Sleep(time.Second)
-		// franz-go looks for the coordinator again after other requests fail, but not after a bare heartbeat.
-		if _, err = (&kmsg.HeartbeatRequest{Group: "g"}).RequestWith(ctx, client); err != nil {
+		// This request makes franz-go look for the coordinator again.
+		if _, err = (&kmsg.HeartbeatRequest{Group: req.Group}).RequestWith(ctx, client); err != nil {
 			continue
 		}
 		resp, err = req.RequestWith(ctx, client)
 	}
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+	return resp, kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// beat sends one heartbeat, and reports whether it changed the member.
+func (m *crowdMember) beat(ctx context.Context, client *kgo.Client) (changed bool, err error) {
+	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = "g", m.id, m.epoch, 60_000
+	req.SubscribedTopicNames, req.Topics = []string{"t"}, append([]kmsg.ConsumerGroupHeartbeatRequestTopic{}, m.owned...)
+	resp, err := sendHeartbeat(ctx, client, req)
+	if err != nil {
 		return false, err
 	}
 	before := m.partitions()
@@ -289,7 +296,7 @@ func TestGroupConfigsReachTheMembers(t *testing.T) {
 		join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		join.Group, join.MemberID, join.RebalanceTimeoutMillis = "g", "m", 1000
 		join.SubscribedTopicNames, join.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		if resp, err := join.RequestWith(t.Context(), client); err != nil || resp.ErrorCode != 0 || resp.HeartbeatIntervalMillis != 7000 {
+		if resp, err := sendHeartbeat(t.Context(), client, join); err != nil || resp.HeartbeatIntervalMillis != 7000 {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 		for _, step := range []struct {
