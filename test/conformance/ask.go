@@ -71,7 +71,7 @@ func Ask(ctx context.Context, seeds []string, waitForBrokers Waiter) ([]Answer, 
 func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Request, ids map[string][16]byte) (any, error) {
 	ask := client.Broker(1).Request
 	switch request.(type) {
-	case kmsg.GroupCoordinatorRequest, *kmsg.ListGroupsRequest:
+	case kmsg.GroupCoordinatorRequest, *kmsg.ListGroupsRequest, *kmsg.ConsumerGroupDescribeRequest:
 		ask = client.Request
 	}
 	if step.Broker != 0 {
@@ -80,7 +80,8 @@ func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Req
 		}
 	}
 	response, err := ask(ctx, request)
-	for errors.Is(err, kerr.CoordinatorNotAvailable) && pause(ctx) { // the first request creates __consumer_offsets
+	// The first request creates __consumer_offsets, and the coordinators then load its partitions.
+	for (errors.Is(err, kerr.CoordinatorNotAvailable) || err == nil && hasCode(response, kerr.CoordinatorLoadInProgress)) && pause(ctx) {
 		response, err = ask(ctx, request)
 	}
 	if err != nil {
@@ -88,6 +89,9 @@ func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Req
 			return nil, err
 		}
 		return "no answer", nil
+	}
+	if hasCode(response, kerr.NotCoordinator) {
+		return nil, errors.New("got NOT_COORDINATOR, which depends on the placement of partitions; send the step to the coordinator")
 	}
 	if step.Hear != nil {
 		step.Hear(response)
@@ -138,11 +142,12 @@ func isSettled(response kmsg.Response) bool {
 	if r, ok := response.(*kmsg.DescribeTransactionsResponse); ok && strings.HasPrefix(r.TransactionStates[0].State, "Prepare") {
 		return false
 	}
-	return !slices.ContainsFunc(errorCodes(response), func(code int16) bool {
-		return slices.Contains([]*kerr.Error{
-			kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator, kerr.ConcurrentTransactions, kerr.NotEnoughReplicas,
-		}, kerr.TypedErrorForCode(code))
-	})
+	return !hasCode(response, kerr.CoordinatorLoadInProgress, kerr.CoordinatorNotAvailable, kerr.NotCoordinator, kerr.ConcurrentTransactions, kerr.NotEnoughReplicas)
+}
+
+// hasCode reports whether any part of a response has one of these errors.
+func hasCode(response kmsg.Response, errs ...*kerr.Error) bool {
+	return slices.ContainsFunc(errorCodes(response), func(code int16) bool { return slices.Contains(errs, kerr.TypedErrorForCode(code)) })
 }
 
 // isDefault reports whether a config has its default value. Defaults do not depend on the request, so they are not
