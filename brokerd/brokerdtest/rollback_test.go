@@ -21,9 +21,23 @@ import (
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
-// backUpQuorum copies the disks of a stopped quorum. The function that it returns puts the copies in their place.
+// crashFollowers waits until no write is in flight, then crashes all nodes except the active controller and returns them.
+func crashFollowers(q *quorumtest.Cluster) []*quorumtest.Node {
+	synctest.Wait()
+	active := q.Active()
+	followers := slices.DeleteFunc(q.Running(), func(n *quorumtest.Node) bool { return n == active })
+	for _, n := range followers {
+		q.Crash(n)
+	}
+	return followers
+}
+
+// backUpQuorum stops the quorum and copies its disks. The function that it returns puts the copies in their place.
+// The leader stops last. Otherwise another node could win an election, and leave an uncommitted claim in its copy.
 func backUpQuorum(t *testing.T, q *quorumtest.Cluster) (rollBack func()) {
 	t.Helper()
+	crashFollowers(q)
+	q.Stop()
 	backups := map[*quorumtest.Node]string{}
 	for _, n := range q.Nodes {
 		backups[n] = t.TempDir()
@@ -150,7 +164,6 @@ func testRollback(t *testing.T, c *brokerdtest.Cluster, stopBrokers bool) {
 			t.Fatal(err)
 		}
 	}
-	q.Stop()
 	rollBack := backUpQuorum(t, q)
 	if startQuorum(q); stopBrokers {
 		c.Start(b)
@@ -184,6 +197,50 @@ func testRollback(t *testing.T, c *brokerdtest.Cluster, stopBrokers bool) {
 	ledger.add(t, q)
 }
 
+// The old leader's copy ends with uncommitted entries. The quorum first discards them, and commits them after the
+// rollback. Raft does that before any controller acts, so their offsets are used twice. The broker must not get them.
+func TestRollbackToUncommittedEntriesLosesNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 3, 1, nil)
+		q, ledger := c.Quorum, offsetLedger{}
+		c.CreateTopic("t", 1, 1, nil)
+		quietImage(c)
+		leader, stopWriting := q.Active(), keepWriting(t, c)
+		followers := crashFollowers(q)
+		time.Sleep(100 * time.Millisecond)
+		stopWriting()
+		rollBack := backUpQuorum(t, q)
+
+		q.Start(followers[0])
+		q.Start(followers[1])
+		c.Await("an active controller", func() bool { return q.Active() != nil })
+		q.Start(leader)
+		c.CreateTopic("newer", 1, 1, nil)
+		want := produce(t, c.Client(), "newer", 0, 5)
+		lost := quietImage(c)
+		ledger.add(t, q)
+		q.Stop()
+
+		rollBack()
+		q.Start(leader) // its log is longer than the follower's, so it wins
+		q.Start(followers[0])
+		c.Await("a leader", func() bool { return leader.Status().RaftState == "Leader" })
+		q.Start(followers[1])
+		time.Sleep(15 * time.Second)
+		awaitRollbackDetected(c)
+		synctest.Wait()
+		if err := ledger.addLog(leader.Dir, leader.Status().CommitIndex); err == nil || !strings.Contains(err.Error(), "used twice") {
+			t.Fatalf("the test needs an offset that is used twice, got %v", err)
+		}
+		if c.Brokers[0].Status().Image.Digest() != lost.Digest() {
+			t.Fatalf("the broker has followed the quorum:\n%s", c.Describe())
+		}
+		recoverFromBrokers(t, c, lost)
+		same(t, want, consume(t, c, "newer", len(want)))
+	})
+}
+
 // A single node has the same term after each start from the same disk. So the quorum passes the position of broker 1 in
 // the same controller epoch, and at an entry boundary. Broker 2 was down since the backup, and follows the quorum.
 func TestLateBrokerDetectsARollback(t *testing.T) {
@@ -203,7 +260,6 @@ func testLateBroker(t *testing.T, restart bool) {
 		t.Fatal(err)
 	}
 	c.CreateTopic("t", 1, 1, nil)
-	q.Stop()
 	rollBack := backUpQuorum(t, q)
 	startQuorum(q)
 	c.CreateTopic("newer", 1, 1, nil)
@@ -267,7 +323,6 @@ func TestRecoveryDetectsARollbackWithoutALeader(t *testing.T) {
 		c := brokerdtest.New(t, 3, 1, nil)
 		q, late := c.Quorum, c.Brokers[0]
 		c.CreateTopic("t", 1, 1, nil)
-		q.Stop()
 		rollBack := backUpQuorum(t, q)
 		startQuorum(q)
 		c.CreateTopic("newer", 1, 1, nil)
