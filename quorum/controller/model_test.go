@@ -214,6 +214,7 @@ func (h *history) ready(t *rapid.T) {
 func (h *history) modelMayStop(id int32) {
 	b, _ := h.img.Broker(id)
 	if !b.Fenced {
+		h.model.leave(id) // every heartbeat repeats the handover, and an unclean election may now have only one candidate
 		return
 	}
 	for name, p := range h.model.parts {
