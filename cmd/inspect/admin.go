@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -34,7 +35,12 @@ type Admin struct {
 
 // WithAdmin calls do with an Admin, and adds the next step to its error.
 func (c *Cluster) WithAdmin(ctx context.Context, do func(context.Context, *Admin) error) (warnings []string, _ error) {
-	servers, err := c.bootstrapServers(ctx)
+	return c.WithAdminAt(ctx, nil, do)
+}
+
+// WithAdminAt is like WithAdmin for a caller that has the current metadata, which then need not be read again.
+func (c *Cluster) WithAdminAt(ctx context.Context, img *fsm.Image, do func(context.Context, *Admin) error) (warnings []string, _ error) {
+	servers, err := c.bootstrapServers(ctx, img)
 	if err != nil {
 		return servers.Warnings, err
 	}

@@ -129,18 +129,20 @@ func (c *Cluster) kafkaClient(servers []string) (_ *kgo.Client, err error) {
 	return c.kafka, err
 }
 
-// bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials.
-func (c *Cluster) bootstrapServers(ctx context.Context) (Result[[]string], error) {
+// bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials. If img is
+// nil, it reads the metadata.
+func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers Result[[]string], err error) {
 	if len(c.cfg.Brokers) > 0 {
 		return Result[[]string]{Value: c.cfg.Brokers}, nil
 	}
-	img, err := c.ImageAt(ctx, "")
-	servers := Result[[]string]{Warnings: img.Warnings}
-	if err != nil {
-		return servers, err
+	if img == nil {
+		read, err := c.ImageAt(ctx, "")
+		if img, servers.Warnings = read.Value, read.Warnings; err != nil {
+			return servers, err
+		}
 	}
 	live := false
-	for b := range img.Value.Brokers() {
+	for b := range img.Brokers() {
 		if i := c.cfg.ownListener(b); !b.Fenced && i >= 0 {
 			servers.Value = append(servers.Value, b.Listeners[i].Address())
 		}

@@ -86,6 +86,7 @@ var layers = []string{
 	"cmd/config",
 	"cmd/config/configtest",
 	"cmd/advice",
+	"cmd/inspect/sample",
 	"cmd/inspect/explain",
 	"cmd/inspect",
 	"cmd/daemon",
