@@ -1,14 +1,13 @@
-// Package output prints command results as a table, JSON or YAML.
+// Package output prints what a command shows: its result as a table, JSON or YAML, and its progress.
 package output
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"strings"
-	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
 
@@ -21,7 +20,8 @@ type Format string
 
 // The formats.
 const (
-	Table Format = "table"
+	Table Format = "table" // fits [Columns]
+	Wide  Format = "wide"  // all columns, and one line for each row
 	JSON  Format = "json"
 	YAML  Format = "yaml"
 )
@@ -30,37 +30,20 @@ const (
 func (f *Format) String() string { return string(*f) }
 
 // Type implements pflag.Value.
-func (f *Format) Type() string { return "table|json|yaml" }
+func (f *Format) Type() string { return "table|wide|json|yaml" }
 
 // Set implements pflag.Value.
 func (f *Format) Set(s string) error {
 	switch Format(s) {
-	case Table, JSON, YAML:
+	case Table, Wide, JSON, YAML:
 		*f = Format(s)
 		return nil
 	}
-	return fmt.Errorf("want table, json or yaml")
+	return fmt.Errorf("want table, wide, json or yaml")
 }
 
-// Rows is a result as a table.
-type Rows struct {
-	// Head holds the column names. It may be empty.
-	Head []string
-	// Lines are the rows. A row may have fewer cells than Head; its last cell then spans the remaining columns.
-	Lines [][]string
-}
-
-// Add appends a row. Cells are formatted with %v, and empty cells become "-".
-func (r *Rows) Add(cells ...any) {
-	line := make([]string, len(cells))
-	for i, c := range cells {
-		line[i] = fmt.Sprint(c)
-		if line[i] == "" {
-			line[i] = "-"
-		}
-	}
-	r.Lines = append(r.Lines, line)
-}
+// IsTable reports whether the format is for people, and not for programs.
+func (f Format) IsTable() bool { return f == Table || f == Wide }
 
 // Print writes value if the format is JSON or YAML, and table otherwise. It escapes control characters.
 func Print(w io.Writer, f Format, value any, table Rows) error {
@@ -73,7 +56,9 @@ func Print(w io.Writer, f Format, value any, table Rows) error {
 	case YAML:
 		err = printYAML(w, value)
 	case Table:
-		err = table.write(w)
+		err = table.narrow().write(w, width(w))
+	case Wide:
+		err = table.write(w, math.MaxInt)
 	}
 	if err != nil {
 		return exit.Failed("", "print: %v", err)
@@ -118,34 +103,16 @@ func blockStyle(n *yaml.Node) {
 	}
 }
 
-// write prints the table with two spaces between columns. It does not use text/tabwriter, which aligns the rows above
-// and below a short row independently.
-func (r Rows) write(w io.Writer) error {
-	rows := r.Lines
-	if len(r.Head) > 0 {
-		head := make([]string, len(r.Head))
-		for i, name := range r.Head {
-			head[i] = strings.ToUpper(name)
-		}
-		rows = append([][]string{head}, rows...)
+// Bytes formats a size with a binary unit, such as "812 B" or "1.5 GiB".
+func Bytes(n int64) string {
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
 	}
-	widths := make(map[int]int)
-	for _, row := range rows {
-		for i := range len(row) - 1 {
-			widths[i] = max(widths[i], utf8.RuneCountInString(config.Printable(row[i])))
-		}
+	size, unit := float64(n)/1024, 0
+	for ; size >= 1023.95; unit++ { // anything larger would be rounded to 1024.0
+		size /= 1024
 	}
-	out := bufio.NewWriter(w)
-	for _, row := range rows {
-		for i, cell := range row {
-			if i == len(row)-1 {
-				fmt.Fprintln(out, config.Printable(cell))
-			} else {
-				fmt.Fprintf(out, "%-*s  ", widths[i], config.Printable(cell))
-			}
-		}
-	}
-	return out.Flush()
+	return fmt.Sprintf("%.1f %ciB", size, "KMGTPE"[unit])
 }
 
 // Escape returns a writer that applies [config.Printable] to each line. Each Write must contain whole characters.
