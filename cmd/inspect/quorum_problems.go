@@ -25,7 +25,7 @@ const resumeFix = "repeat the same `skiff quorum init`, `skiff quorum recover` o
 const mountFix = "if the volumes are only unmounted, mount them and restart the nodes"
 
 // waitFix is the next step for a state that usually ends by itself.
-const waitFix = "repeat the command in a few seconds; the TROUBLE column of `skiff quorum status` shows what each node is waiting for"
+const waitFix = "repeat the command in a few seconds; `skiff quorum status` shows what each node is waiting for"
 
 // diagnose sets Problems and Healthy from the responses of the nodes.
 func (s *Quorum) diagnose() {

@@ -99,7 +99,7 @@ const rackColumn = 3
 
 // Table formats nodes for the terminal.
 func Table(nodes []Node) output.Rows {
-	table := output.Rows{Head: []string{"name", "role", "id", "state", "pid", "address", "admin", "restarts", "last exit"}}
+	table := output.Rows{Head: []string{"name", "role", "id", "state", "pid", "address", "admin", "restarts", "last exit"}, Below: []string{"last exit"}}
 	racks := slices.ContainsFunc(nodes, func(n Node) bool { return n.Rack != "" })
 	if racks {
 		table.Head = slices.Insert(table.Head, rackColumn, "rack")

@@ -10,9 +10,17 @@ const timeLayout = "2006-01-02 15:04:05.000 MST"
 // String returns the report for an operator.
 func (r *Report) String() string {
 	var b strings.Builder
+	for _, row := range r.Rows() {
+		fmt.Fprintf(&b, "%-11s%s\n", row[0], row[1])
+	}
+	return b.String()
+}
+
+// Rows returns the title and the text of each line of the report. Only the first line of a section has a title.
+func (r *Report) Rows() (rows [][]string) {
 	section := func(title string, lines ...string) {
 		for _, line := range lines {
-			fmt.Fprintf(&b, "%-11s%s\n", title, line)
+			rows = append(rows, []string{title, line})
 			title = ""
 		}
 	}
@@ -22,7 +30,7 @@ func (r *Report) String() string {
 	section("lost", r.lostLines()...)
 	section("unknown", r.unknownLines()...)
 	section("warning", r.Warnings...)
-	return b.String()
+	return rows
 }
 
 // Text returns for example "offsets 5 to 7". The range must not be empty.

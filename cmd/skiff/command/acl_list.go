@@ -30,7 +30,7 @@ func (f *finder) aclList() *cobra.Command {
 				return err
 			}
 			list := []listedACL{}
-			table := output.Rows{Head: []string{"id", "entry"}}
+			table := output.Rows{Head: []string{"id", "entry"}, Wide: []string{"id"}}
 			for _, filter := range filters {
 				resp, err := listACLs.runAnywhere(f, cmd, &controllerv1.ListAclsRequest{Context: requestContext("ListAcls"), Filter: filter}, viaBroker.ListAcls)
 				if err != nil {

@@ -191,7 +191,7 @@ func (r adoptResult) table() output.Rows {
 		if p.Topic != "" {
 			name += " (" + p.Topic + ")"
 		}
-		t.Add("  "+name, p.Why)
+		t.Note(name + ": " + p.Why)
 	}
 	return t
 }

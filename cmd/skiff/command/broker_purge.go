@@ -95,7 +95,7 @@ func (p *purging) run(cmd *cobra.Command) error {
 		return err
 	}
 	list = append(list, tails...)
-	table := output.Rows{Head: []string{"stray", "topic", "since", "bytes", "removed"}}
+	table := output.Rows{Head: []string{"stray", "topic", "since", "bytes", "removed"}, Below: []string{"stray"}}
 	for _, r := range list {
 		table.Add(r.Stray, r.Topic, r.Since, r.Bytes, r.Removed)
 	}

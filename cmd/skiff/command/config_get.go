@@ -78,9 +78,22 @@ func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []
 			continue
 		}
 		wanted = append(wanted, v)
-		table.Add(v.Key, v.Value, v.Source)
+		addConfigRow(&table, f.format, v)
 	}
 	return output.Print(cmd.OutOrStdout(), f.format, wanted, table)
+}
+
+// configValueMax is the longest value that the default table shows in its row. It fits any number.
+const configValueMax = 20
+
+// addConfigRow puts a long value below its row, so that one list of listeners does not widen the whole table.
+func addConfigRow(table *output.Rows, format output.Format, v configValue) {
+	if format == output.Wide || len(v.Value) <= configValueMax {
+		table.Add(v.Key, v.Value, v.Source)
+		return
+	}
+	table.Add(v.Key, "(below)", v.Source)
+	table.Note(v.Value)
 }
 
 // configAsOf prints the dynamic configs at the time of --as-of. The history does not record the brokers' files.

@@ -35,7 +35,11 @@ func printCommand(role config.Role) *cobra.Command {
 		table := output.Rows{Head: []string{"key", "value", "source"}}
 		for _, v := range values.All() {
 			list = append(list, printedValue{Key: v.Key.Name, Value: v.Shown(), Source: v.Source.String(), Doc: v.Key.Doc})
-			table.Add(v.Key.Name, v.Shown(), v.Source)
+			source := v.Source.String()
+			if v.Source.Kind == config.SourceFile {
+				source = "file " + source // like "flag --node-id"; a source of two words moves below its row if it is long
+			}
+			addConfigRow(&table, format, configValue{Key: v.Key.Name, Value: v.Shown(), Source: source})
 		}
 		for _, w := range values.Warnings() {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", w)

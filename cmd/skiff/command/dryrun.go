@@ -1,7 +1,10 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -128,7 +131,7 @@ func dryRunStateOf(s *controllerv1.RehearsedState) *dryRunState {
 // table puts the most important rows first: errors, irreversible effects, changes and safety margins. Only the JSON
 // output has the records, because they name topics by id.
 func (v dryRunView) table() output.Rows {
-	t := output.Rows{Head: []string{"what", "which", "before", "after"}}
+	t := output.Rows{Head: []string{"what", "change", "before", "after"}, Wide: []string{"before", "after"}}
 	for _, i := range v.Items {
 		if !i.Done {
 			t.Add("refused", i.Item+": "+i.Error)
@@ -143,31 +146,66 @@ func (v dryRunView) table() output.Rows {
 		}
 	}
 	for _, value := range v.Values {
-		t.Add("value", value.Name, value.Before, value.After)
+		t.Add("value", value.Name+": "+transition(cmp.Or(value.Before, "none"), cmp.Or(value.After, "none")))
 	}
 	for _, p := range v.Partitions {
-		t.Add("partition", fmt.Sprintf("%s-%d", p.Topic, p.Partition), p.Before.text(), p.After.text())
+		t.Add("partition", partitionText(p.Topic, p.Partition)+": "+p.text(), p.Before.text(), p.After.text())
 	}
 	if more := int(v.Changed) - len(v.Partitions); more > 0 {
-		t.Add("partition", fmt.Sprintf("and %d more", more), "", "")
+		t.Add("partition", fmt.Sprintf("and %d more", more))
 	}
 	for _, b := range v.Brokers {
-		t.Add("broker", fmt.Sprintf("%d %s", b.Broker, b.Rack), fmt.Sprintf("leads %d of %d", b.LeadersBefore, b.ReplicasBefore),
-			fmt.Sprintf("leads %d of %d", b.LeadersAfter, b.ReplicasAfter))
+		name := fmt.Sprint(b.Broker)
+		if b.Rack != "" {
+			name += " in rack " + b.Rack
+		}
+		t.Add("broker", fmt.Sprintf("%s: leads %s, replicas %s", name, transition(b.LeadersBefore, b.LeadersAfter), transition(b.ReplicasBefore, b.ReplicasAfter)))
 	}
-	t.Add("leaderless partitions", "", v.Before.Leaderless, v.After.Leaderless)
-	t.Add("active brokers", "", v.Before.ActiveBrokers, v.After.ActiveBrokers)
+	t.Add("leaderless partitions", transition(v.Before.Leaderless, v.After.Leaderless))
+	t.Add("active brokers", transition(v.Before.ActiveBrokers, v.After.ActiveBrokers))
 	if v.Changed > 0 {
-		t.Add("ISR members to spare", "smallest of the changed partitions", v.Before.margin(), v.After.margin())
+		t.Add("ISR members to spare", transition(v.Before.margin(), v.After.margin())+" (the smallest of the changed partitions)")
 	}
-	t.Add("quorum nodes to spare", "", v.Before.QuorumMargin, v.After.QuorumMargin)
+	t.Add("quorum nodes to spare", transition(v.Before.QuorumMargin, v.After.QuorumMargin))
 	return t
 }
 
-// margin returns the fewest spare ISR members of any changed partition, or "-" if no partition changes.
+// transition returns "1 -> 2", or only one value if it does not change.
+func transition[T comparable](before, after T) string {
+	if before == after {
+		return fmt.Sprint(after)
+	}
+	return fmt.Sprint(before, " -> ", after)
+}
+
+// text names only what changes, as the history does.
+func (c dryRunChange) text() string {
+	a, b := c.Before, c.After
+	switch {
+	case a == nil:
+		return "created with " + b.text()
+	case b == nil:
+		return "deleted"
+	}
+	var parts []string
+	add := func(name string, before, after []int32) {
+		if !slices.Equal(before, after) {
+			parts = append(parts, name+" "+transition(cmp.Or(ids(before), "none"), cmp.Or(ids(after), "none")))
+		}
+	}
+	add("leader", []int32{a.Leader}, []int32{b.Leader})
+	add("replicas", a.Replicas, b.Replicas)
+	add("isr", a.ISR, b.ISR)
+	add("adding", a.Adding, b.Adding)
+	add("removing", a.Removing, b.Removing)
+	add("racks", []int32{a.Racks}, []int32{b.Racks})
+	return cmp.Or(strings.Join(parts, ", "), "keeps "+b.text())
+}
+
+// margin returns the fewest spare ISR members of any changed partition, or "none" if no partition changes.
 func (c dryRunCluster) margin() string {
 	if c.Changed == 0 {
-		return "-"
+		return "none"
 	}
 	return fmt.Sprint(c.MinMargin)
 }

@@ -53,7 +53,7 @@ func printExplanations(cmd *cobra.Command, format output.Format, list []explain.
 	var table output.Rows
 	unhealthy := ""
 	for _, e := range list {
-		table.Add(e.Subject, e.State)
+		table.Add(e.Subject + ": " + e.State) // as a column, a long name would leave no room for the causes
 		for _, part := range []struct {
 			name  string
 			lines []string

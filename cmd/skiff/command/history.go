@@ -114,7 +114,7 @@ const collapseMin = 4
 // historyTable collapses the partitions of all topics except the requested one, because they would bury
 // a broker's own events.
 func historyTable(events []*quorumv1.HistoryEvent, topic string) output.Rows {
-	table := output.Rows{Head: []string{"time", "offset", "epoch", "change"}}
+	table := output.Rows{Head: []string{"time", "offset", "epoch", "change"}, Wide: []string{"epoch"}}
 	for _, e := range events {
 		for rest := inspect.ChangesOf(e); len(rest) > 0; {
 			l, n := collapse(rest, topic)

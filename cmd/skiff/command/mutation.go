@@ -66,9 +66,9 @@ func (f *finder) printOutcome(cmd *cobra.Command, dryRun bool, verb string, out 
 	if dryRun {
 		err = f.printDryRun(cmd, out)
 	} else {
-		table := output.Rows{Head: []string{"item", "done"}}
+		table := output.Rows{Head: []string{"done", "item"}}
 		for _, i := range out.items {
-			table.Add(i.Item, i.Done)
+			table.Add(i.Done, i.Item)
 		}
 		err = output.Print(cmd.OutOrStdout(), f.format, out.items, table)
 		if len(out.items) == 0 {

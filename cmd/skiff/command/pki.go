@@ -35,9 +35,15 @@ func (p *pkiFlags) print(cmd *cobra.Command) (problems bool, err error) {
 	if err != nil {
 		return false, pkiError(err)
 	}
-	table := output.Rows{Head: []string{"name", "identity", "hosts", "issuer", "expires", "problem"}}
+	table := output.Rows{
+		Head: []string{"name", "identity", "hosts", "issuer", "expires", "problem"},
+		Wide: []string{"issuer"}, Below: []string{"hosts", "problem"},
+	}
 	for _, e := range entries {
-		table.Add(e.Name, e.Identity, strings.Join(e.Hosts, ","), e.Issuer, e.Expires.Format(time.DateOnly), e.Problem)
+		table.Add(e.Name, e.Identity, strings.Join(e.Hosts, " "), e.Issuer, e.Expires.Format(time.DateOnly), e.Problem)
+	}
+	if slices.ContainsFunc(entries, func(e pki.Entry) bool { return e.Issuer != entries[0].Issuer }) { // the CA is being replaced
+		table.Below = append(table.Below, "issuer")
 	}
 	problems = slices.ContainsFunc(entries, func(e pki.Entry) bool { return e.Problem != "" })
 	return problems, output.Print(cmd.OutOrStdout(), p.format, entries, table)

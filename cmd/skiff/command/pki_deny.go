@@ -164,7 +164,7 @@ func pkiDenied() *cobra.Command {
 			return err
 		}
 		list := []shownDenial{}
-		table := output.Rows{Head: []string{"name", "since", "reason", "except"}}
+		table := output.Rows{Head: []string{"name", "since", "reason", "except"}, Below: []string{"reason", "except"}}
 		for _, d := range resp.GetDenials() {
 			s, except := shownDenial{Name: d.GetName(), Since: instantText(d.GetTimeMs()), Reason: d.GetReason(), ExceptKey: d.GetSuccessorKey()}, ""
 			if s.ExceptKey != "" {

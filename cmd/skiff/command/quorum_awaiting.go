@@ -132,7 +132,10 @@ func awaitingOf(r *controllerv1.ListAwaitingResponse) (awaitingStatus, error) {
 }
 
 func (s awaitingStatus) table() output.Rows {
-	t := output.Rows{Head: []string{"partition", "state", "replicas", "missing", "leader", "log end", "at risk"}}
+	t := output.Rows{
+		Head:  []string{"partition", "state", "replicas", "missing", "leader", "log end", "at risk"},
+		Below: []string{"log end", "at risk"},
+	}
 	for _, p := range s.Partitions {
 		leader := "none can be elected"
 		if p.WouldElect >= 0 {

@@ -143,7 +143,7 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	if !r.dryRun {
 		value.Confirmed, err = r.activate(ctx, done)
 	}
-	if err := firstError(r.print(value), err); err != nil {
+	if err := firstError(output.Print(r.stdout, r.f.format, value, output.Rows{Lines: value.Report.Rows()}), err); err != nil {
 		return err
 	}
 	lost := done.Report.Lost
@@ -168,14 +168,6 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	}
 	r.note("next: " + next)
 	return nil
-}
-
-func (r *recovering) print(value recoverResult) error {
-	if r.f.format != output.Table {
-		return output.Print(r.stdout, r.f.format, value, output.Rows{})
-	}
-	_, err := io.WriteString(output.Escape(r.stdout), value.Report.String())
-	return err
 }
 
 // activate waits for an active controller and handles --confirm. It reports whether the new lineage is confirmed.

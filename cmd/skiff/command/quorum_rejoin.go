@@ -89,8 +89,7 @@ func (r *rejoining) run(cmd *cobra.Command) error {
 		value.Changed = true
 		fmt.Fprintln(cmd.ErrOrStderr(), "start the node; `skiff quorum status` shows when it votes again")
 	}
-	table := output.Rows{Head: []string{"aside", "files", "changed"}}
-	table.Add(value.Aside, strings.Join(value.Files, ","), value.Changed)
+	table := output.Fields("aside", value.Aside, "files", strings.Join(value.Files, " "), "changed", value.Changed)
 	return output.Print(cmd.OutOrStdout(), r.f.format, value, table)
 }
 

@@ -108,7 +108,7 @@ func (f *finder) printAnnounced(cmd *cobra.Command, request *quorumv1.AnnounceRe
 	if len(results) == 0 {
 		return exit.Failed("pass the current addresses of the other nodes with --controllers", "no quorum node other than %d responds", request.GetNodeId())
 	}
-	table := output.Rows{Head: []string{"on node", "previous address", "changed", "error"}}
+	table := output.Rows{Head: []string{"on node", "previous address", "changed", "error"}, Below: []string{"error"}}
 	for _, r := range results {
 		table.Add(r.NodeID, r.Previous, r.Changed, r.Error)
 	}

@@ -29,7 +29,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 			if err := output.Print(cmd.OutOrStdout(), f.format, status, quorumTable(status)); err != nil {
 				return err
 			}
-			if status.Tolerance != nil && f.format == output.Table {
+			if status.Tolerance != nil && f.format.IsTable() {
 				fmt.Fprintln(cmd.ErrOrStderr(), status.Tolerance)
 			}
 			if status.Unconfirmed() {
@@ -41,8 +41,15 @@ func (f *finder) quorumStatus() *cobra.Command {
 }
 
 func quorumTable(s inspect.Quorum) output.Rows {
-	table := output.Rows{Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble"}}
+	table := output.Rows{
+		Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble"},
+		Wide: []string{"term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "build"}, Below: []string{"trouble"},
+	}
+	builds := map[string]bool{}
 	for _, n := range s.Nodes {
+		if n.Build != "" {
+			builds[n.Build] = true
+		}
 		id, behind, heard := "?", "", ""
 		if n.ID >= 0 {
 			id = fmt.Sprint(n.ID)
@@ -55,6 +62,9 @@ func quorumTable(s inspect.Quorum) output.Rows {
 		}
 		table.Add(id, n.Address, n.Role, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, shorten(n.Digest), n.Active,
 			behind, heard, n.Build, s.TroubleOf(n))
+	}
+	if len(builds) > 1 { // an upgrade is in progress
+		table.Below = append(table.Below, "build")
 	}
 	return table
 }

@@ -44,7 +44,7 @@ func (f *finder) quotaList() *cobra.Command {
 				return err
 			}
 			list := []listedQuota{}
-			table := output.Rows{Head: []string{"clients", "key", "value"}}
+			table := output.Rows{Head: []string{"key", "value", "clients"}}
 			for q := range img.Quotas() {
 				if !target.covers(q.Entity) {
 					continue
@@ -54,7 +54,7 @@ func (f *finder) quotaList() *cobra.Command {
 					l.Entity = append(l.Entity, quotaPart{Type: p.GetType(), Name: p.Name})
 				}
 				list = append(list, l)
-				table.Add(q.Entity, q.Key, strconv.FormatFloat(q.Value, 'f', -1, 64))
+				table.Add(q.Key, strconv.FormatFloat(q.Value, 'f', -1, 64), q.Entity)
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},

@@ -33,7 +33,10 @@ func (f *finder) reassignList() *cobra.Command {
 				return err
 			}
 			list := []movingPartition{}
-			table := output.Rows{Head: []string{"topic", "partition", "leader", "replicas", "isr", "adding", "removing", "waits for"}}
+			table := output.Rows{
+				Head: []string{"topic", "partition", "leader", "replicas", "isr", "adding", "removing", "waits for"},
+				Wide: []string{"leader", "isr"}, Below: []string{"waits for"},
+			}
 			for topic := range facts.Image.Topics() {
 				for i, p := range topic.Partitions() {
 					if len(p.Adding)+len(p.Removing) == 0 {

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -125,14 +126,16 @@ func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
 	}
 	origins := findOrigins(history)
 	list := []reviewedGrant{}
-	table := output.Rows{Head: []string{"kind", "item", "created", "principal", "address"}}
+	table := output.Rows{Head: []string{"kind", "item", "created"}, Below: []string{"created"}}
 	add := func(kind, subject string, item fmt.Stringer) {
 		r := reviewedGrant{Kind: kind, Item: item.String(), Created: "unknown"}
+		origin := r.Created
 		if e := origins[[2]string{kind, subject}]; e != nil {
 			r.Created, r.Principal, r.ClientAddress = inspect.TimeText(e.GetTimeMs()), e.GetCause().GetPrincipal(), e.GetCause().GetClientAddress()
+			origin = fmt.Sprintf("%s by %s from %s", r.Created, cmp.Or(r.Principal, "-"), cmp.Or(r.ClientAddress, "-"))
 		}
 		list = append(list, r)
-		table.Add(r.Kind, r.Item, r.Created, r.Principal, r.ClientAddress)
+		table.Add(r.Kind, r.Item, origin)
 	}
 	for _, c := range g.credentials {
 		add("credential", c.ScramID.String(), c.ScramID)

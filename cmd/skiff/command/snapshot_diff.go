@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -125,23 +123,19 @@ func (f *finder) diff(ctx context.Context, w, progress io.Writer, args []string,
 }
 
 func (d diffed) printChanges(w io.Writer, format output.Format) error {
-	if format != output.Table {
+	if !format.IsTable() {
 		return output.Print(w, format, d, output.Rows{})
 	}
-	table := output.Rows{Head: []string{"", "source", "cluster id", "lineage", "metadata offset", "controller epoch", "digest"}}
+	table := output.Rows{
+		Head: []string{"", "source", "cluster id", "lineage", "metadata offset", "controller epoch", "digest"},
+		Wide: []string{"controller epoch"}, Below: []string{"source"},
+	}
 	table.Add("a", d.A.Source, d.A.ClusterID, d.A.Lineage, d.A.MetadataOffset, d.A.ControllerEpoch, shorten(d.A.Digest))
 	table.Add("b", d.B.Source, d.B.ClusterID, d.B.Lineage, d.B.MetadataOffset, d.B.ControllerEpoch, shorten(d.B.Digest))
-	if err := output.Print(w, format, d, table); err != nil {
-		return err
-	}
-	out := bufio.NewWriter(w)
 	for _, c := range d.Changes {
-		fmt.Fprintln(out, config.Printable(fsm.Change{Kind: c.Kind, Name: c.Name, Field: c.Field, Old: c.A, New: c.B}.String()))
+		table.Add(fsm.Change{Kind: c.Kind, Name: c.Name, Field: c.Field, Old: c.A, New: c.B})
 	}
-	if err := out.Flush(); err != nil {
-		return exit.Failed("", "print: %v", err)
-	}
-	return nil
+	return output.Print(w, format, d, table)
 }
 
 // summary counts the changes of each kind, in one line.

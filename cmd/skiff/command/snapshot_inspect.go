@@ -127,7 +127,7 @@ func inspectedOf(path string, info *fsm.SnapshotInfo) *inspected {
 
 // print writes the result. The table format has a summary, followed by one table per list.
 func (v *inspected) print(w io.Writer, format output.Format) error {
-	if format != output.Table {
+	if !format.IsTable() {
 		return output.Print(w, format, v, output.Rows{})
 	}
 	for i, table := range []output.Rows{v.summary(), v.kinds(), v.brokerTable(), v.quorumTable(), v.topicTable()} {
@@ -249,7 +249,10 @@ func listenerTexts(list []fsm.Listener) []string {
 }
 
 func (v *inspected) topicTable() output.Rows {
-	t := output.Rows{Head: []string{"topic", "id", "partitions", "replication factor", "leaderless", "under-replicated", "configs"}}
+	t := output.Rows{
+		Head: []string{"topic", "id", "partitions", "replication", "leaderless", "under-replicated", "configs"},
+		Wide: []string{"id", "configs"},
+	}
 	for _, topic := range v.Topics {
 		t.Add(topic.Name, topic.ID, topic.Partitions, topic.ReplicationFactor, topic.Leaderless, topic.UnderReplicated, len(topic.Configs))
 	}
@@ -257,7 +260,10 @@ func (v *inspected) topicTable() output.Rows {
 }
 
 func (v *inspected) brokerTable() output.Rows {
-	t := output.Rows{Head: []string{"broker", "broker epoch", "fenced", "rack", "listeners", "replicas", "led"}}
+	t := output.Rows{
+		Head:  []string{"broker", "broker epoch", "fenced", "rack", "listeners", "replicas", "led"},
+		Below: []string{"listeners"},
+	}
 	for _, b := range v.Brokers {
 		t.Add(b.ID, b.Epoch, b.Fenced, b.Rack, strings.Join(b.Listeners, " "), b.Replicas, b.Led)
 	}
@@ -265,7 +271,7 @@ func (v *inspected) brokerTable() output.Rows {
 }
 
 func (v *inspected) quorumTable() output.Rows {
-	t := output.Rows{Head: []string{"quorum node", "directory", "listeners"}}
+	t := output.Rows{Head: []string{"quorum node", "directory", "listeners"}, Below: []string{"listeners"}}
 	for _, c := range v.ControllerNodes {
 		t.Add(c.ID, c.DirectoryID, strings.Join(c.Listeners, " "))
 	}

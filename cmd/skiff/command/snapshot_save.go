@@ -31,9 +31,8 @@ type saved struct {
 }
 
 func (s saved) table() output.Rows {
-	table := output.Rows{Head: []string{"file", "source", "cluster id", "lineage", "metadata offset", "known committed", "digest", "bytes"}}
-	table.Add(s.File, s.Source, s.ClusterID, s.Lineage, s.MetadataOffset, s.KnownCommitted, shorten(s.Digest), s.Bytes)
-	return table
+	return output.Fields("file", s.File, "source", s.Source, "cluster id", s.ClusterID, "lineage", s.Lineage,
+		"metadata offset", s.MetadataOffset, "known committed", s.KnownCommitted, "digest", shorten(s.Digest), "size", output.Bytes(s.Bytes))
 }
 
 // statusTimeout bounds the status requests that select the source node.

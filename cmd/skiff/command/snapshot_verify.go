@@ -39,7 +39,10 @@ position.`,
 		Args:    atLeastOneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			results := make([]verified, 0, len(args))
-			table := output.Rows{Head: []string{"file", "ok", "lineage", "metadata offset", "digest", "bytes", "trouble"}}
+			table := output.Rows{
+				Head: []string{"file", "ok", "lineage", "metadata offset", "digest", "bytes", "trouble"},
+				Wide: []string{"lineage", "digest", "bytes"}, Below: []string{"trouble"},
+			}
 			bad, unread := 0, 0
 			for _, path := range args {
 				v := verifyFile(path, cmd.ErrOrStderr())

@@ -39,7 +39,10 @@ func (f *finder) tokenCreate() *cobra.Command {
 				}
 				made := shown(resp.GetToken())
 				made.HMAC = base64.StdEncoding.EncodeToString(resp.GetHmac())
-				table := output.Rows{Head: []string{"id", "owner", "expires", "renewable until", "hmac"}}
+				table := output.Rows{
+					Head: []string{"id", "owner", "expires", "renewable until", "hmac"},
+					Wide: []string{"renewable until"}, Below: []string{"hmac"},
+				}
 				table.Add(made.ID, made.Owner, made.Expires, made.AtMost, made.HMAC)
 				return output.Print(cmd.OutOrStdout(), f.format, made, table)
 			})

@@ -25,7 +25,10 @@ func (f *finder) tokenList() *cobra.Command {
 				return err
 			}
 			list := []shownToken{}
-			table := output.Rows{Head: []string{"id", "owner", "renewers", "issued", "expires", "renewable until"}}
+			table := output.Rows{
+				Head: []string{"id", "owner", "renewers", "issued", "expires", "renewable until"},
+				Wide: []string{"issued", "renewable until"}, Below: []string{"renewers"},
+			}
 			for _, t := range resp.GetTokens() {
 				s := shown(t)
 				list = append(list, s)

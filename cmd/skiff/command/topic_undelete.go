@@ -116,7 +116,10 @@ func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *clien
 		return advice.QuorumError("list strays", err)
 	}
 	list := []strayTopic{}
-	table := output.Rows{Head: []string{"topic", "id", "partitions", "held", "replicas", "bytes", "since"}}
+	table := output.Rows{
+		Head: []string{"topic", "id", "partitions", "held", "replicas", "bytes", "since"},
+		Wide: []string{"replicas"}, Below: []string{"id"},
+	}
 	for _, t := range resp.GetTopics() {
 		s := summariseStray(t)
 		list = append(list, s)
@@ -179,7 +182,7 @@ func (u *undeleting) undelete(ctx context.Context, cmd *cobra.Command, c *client
 	if u.dryRun {
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 	}
-	table := output.Rows{Head: []string{"topic", "id", "partitions", "empty"}}
+	table := output.Rows{Head: []string{"topic", "id", "partitions", "empty"}, Below: []string{"empty"}}
 	table.Add(value.Name, value.ID, value.Partitions, len(value.Empty))
 	return output.Print(cmd.OutOrStdout(), u.f.format, value, table)
 }
