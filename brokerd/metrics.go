@@ -182,7 +182,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 		collectListener(out, l, s.Kafka.Authentication[l.Name])
 	}
 	c.collectAuthorization(out)
-	collectLogDirs(out, c.broker.replicas.LogDirs())
+	collectLogDirs(out, c.broker.replicas.LogDirs(nil))
 	for _, dir := range c.broker.replicas.DirectoryHealth() {
 		path := strings.ToValidUTF8(dir.Path, "?")
 		out <- prometheus.MustNewConstMetric(dirReserve, prometheus.GaugeValue, float64(dir.ReserveBytes), path)

@@ -26,13 +26,13 @@ var describeLogDirsAPI = api{
 func (s *Server) describeLogDirs(_ context.Context, _ *call, req *kmsg.DescribeLogDirsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DescribeLogDirsResponse](req)
 	resp.Dirs = []kmsg.DescribeLogDirsResponseDir{}
-	for _, dir := range s.config.Replicas.LogDirs() {
-		resp.Dirs = append(resp.Dirs, s.describeLogDir(dir, req))
+	for _, dir := range s.config.Replicas.LogDirs(wantedReplicas(req)) {
+		resp.Dirs = append(resp.Dirs, s.describeLogDir(dir))
 	}
 	return resp, nil
 }
 
-func (s *Server) describeLogDir(dir replica.LogDir, req *kmsg.DescribeLogDirsRequest) kmsg.DescribeLogDirsResponseDir {
+func (s *Server) describeLogDir(dir replica.LogDir) kmsg.DescribeLogDirsResponseDir {
 	out := kmsg.NewDescribeLogDirsResponseDir()
 	out.Dir, out.Topics = dir.Path, []kmsg.DescribeLogDirsResponseDirTopic{}
 	if out.ErrorCode = s.code(dir.Err); dir.Err != nil {
@@ -40,9 +40,6 @@ func (s *Server) describeLogDir(dir replica.LogDir, req *kmsg.DescribeLogDirsReq
 	}
 	out.TotalBytes, out.UsableBytes, out.IsCordoned = dir.TotalBytes, dir.UsableBytes, dir.Cordoned
 	for _, r := range dir.Replicas { // sorted by topic
-		if !wanted(req, r) {
-			continue
-		}
 		n := len(out.Topics)
 		if n == 0 || out.Topics[n-1].Topic != r.Topic {
 			t := kmsg.NewDescribeLogDirsResponseDirTopic()
@@ -56,14 +53,22 @@ func (s *Server) describeLogDir(dir replica.LogDir, req *kmsg.DescribeLogDirsReq
 	return out
 }
 
-// wanted reports whether the request includes a replica.
-func wanted(req *kmsg.DescribeLogDirsRequest, r replica.Held) bool {
+// wantedReplicas returns a function that reports whether the request includes a replica, or nil if it includes all.
+func wantedReplicas(req *kmsg.DescribeLogDirsRequest) func(string, int32) bool {
 	if req.Topics == nil {
-		return true
+		return nil
 	}
-	return slices.ContainsFunc(req.Topics, func(t kmsg.DescribeLogDirsRequestTopic) bool {
-		return t.Topic == r.Topic && slices.Contains(t.Partitions, r.ID.Partition)
-	})
+	asked := map[string][]int32{}
+	for _, t := range req.Topics {
+		asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
+	}
+	for _, partitions := range asked {
+		slices.Sort(partitions)
+	}
+	return func(topic string, partition int32) bool {
+		_, found := slices.BinarySearch(asked[topic], partition)
+		return found
+	}
 }
 
 // denyDescribeLogDirs returns no directories. Before version 3 there is no field for the error code.

@@ -74,9 +74,12 @@ func (f *fakeAdmin) QuorumObservers(_ context.Context, address string) (*quorumv
 	return nil, fmt.Errorf("no node at %s", address)
 }
 
-func (f *fakeReplicas) LogDirs() []replica.LogDir {
+func (f *fakeReplicas) LogDirs(wanted func(string, int32) bool) []replica.LogDir {
 	dir := replica.LogDir{Path: "/data", TotalBytes: 100, UsableBytes: 40, Cordoned: true}
 	for i := range int32(2) {
+		if wanted != nil && !wanted("foo", i) {
+			continue
+		}
 		dir.Replicas = append(dir.Replicas, replica.Held{ID: fsm.PartitionID{Topic: uuid(7), Partition: i}, Topic: "foo", SizeBytes: int64(10 + i), Lag: int64(i)})
 	}
 	return []replica.LogDir{dir, {Path: "/gone", Err: replica.ErrStorage}}

@@ -91,7 +91,7 @@ type Replicas interface {
 	Isolated(id fsm.PartitionID) bool
 	CutOff() bool
 	// LogDirs returns the log directories and their replicas.
-	LogDirs() []replica.LogDir
+	LogDirs(wanted func(topic string, partition int32) bool) []replica.LogDir
 	// Producers returns the idempotent producers of a replica.
 	Producers(id fsm.PartitionID) ([]partlog.ActiveProducer, error)
 }

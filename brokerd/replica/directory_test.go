@@ -187,7 +187,7 @@ func TestAFailedDirectoryAffectsOnlyItsReplicas(t *testing.T) {
 	if _, err := s.Append(lost, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrStorage) {
 		t.Errorf("after a change of leader: %v", err)
 	}
-	dirs, st := s.LogDirs(), s.Stats()
+	dirs, st := s.LogDirs(nil), s.Stats()
 	if !errors.Is(dirs[0].Err, ErrStorage) || len(dirs[0].Replicas) != 0 || dirs[1].Err != nil || len(dirs[1].Replicas) != 1 || dirs[1].TotalBytes <= 0 {
 		t.Fatalf("described as %+v", dirs)
 	}

@@ -33,11 +33,14 @@ type Held struct {
 	Lag int64
 }
 
-// LogDirs describes the log directories in the order of log.dirs.
-func (m *Manager) LogDirs() []LogDir {
+// LogDirs describes the log directories in the order of log.dirs. It includes the replicas that wanted selects, or all if
+// that is nil.
+func (m *Manager) LogDirs(wanted func(topic string, partition int32) bool) []LogDir {
 	held := map[*directory][]*Partition{}
 	for _, p := range m.openPartitions() {
-		held[p.dir] = append(held[p.dir], p)
+		if wanted == nil || wanted(p.topic, p.id.Partition) {
+			held[p.dir] = append(held[p.dir], p)
+		}
 	}
 	list := make([]LogDir, 0, len(m.dirs))
 	for _, d := range m.dirs {

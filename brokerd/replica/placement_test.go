@@ -98,7 +98,7 @@ func TestAnExistingLogOverridesItsAssignment(t *testing.T) {
 	if got := s.Misplaced(); s.where(id) != 1 || len(got) != 1 || got[0].Directory != s.dirs[1].ID {
 		t.Fatalf("the log is in directory %d, reported %v", s.where(id), got)
 	}
-	if got, _ := s.LogDirs(), 0; len(got) != 2 || len(got[0].Replicas) != 0 || len(got[1].Replicas) != 1 {
+	if got, _ := s.LogDirs(nil), 0; len(got) != 2 || len(got[0].Replicas) != 0 || len(got[1].Replicas) != 1 {
 		t.Fatalf("described as %+v", got)
 	}
 }
