@@ -63,6 +63,11 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 		FailedReplicas: b.failedReplicas(img),
 		MetadataError:  healthText(cmp.Or(b.metadata.Frozen(), b.metadata.Alarm())),
 	}
+	stats := b.server.Stats()
+	h.Traffic = &quorumv1.BrokerTraffic{
+		Connections: int32(stats.Connections), RecordsIn: stats.Traffic.MessagesIn, BytesIn: stats.Traffic.BytesIn,
+		BytesOut: stats.Traffic.BytesOut, ReplicationBytesOut: stats.Traffic.ReplicationBytesOut,
+	}
 	h.MissingInternalTopics = b.server.MissingInternalTopics(img)
 	addGivenUp(h, b.replicas.GivenUp())
 	b.addTransactions(h)

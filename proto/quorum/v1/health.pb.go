@@ -420,8 +420,10 @@ type BrokerHealth struct {
 	// missing_internal_topics lists the internal topics that a client has needed, but that lack brokers for their
 	// replication factor.
 	MissingInternalTopics []string `protobuf:"bytes,25,rep,name=missing_internal_topics,json=missingInternalTopics,proto3" json:"missing_internal_topics,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// traffic is missing in the report of an older build.
+	Traffic       *BrokerTraffic `protobuf:"bytes,26,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BrokerHealth) Reset() {
@@ -573,6 +575,95 @@ func (x *BrokerHealth) GetMissingInternalTopics() []string {
 	return nil
 }
 
+func (x *BrokerHealth) GetTraffic() *BrokerTraffic {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
+// BrokerTraffic holds counters since the start of the process. Sizes are those of record batches as stored.
+type BrokerTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// connections is the number of open connections, from clients and from other brokers.
+	Connections int32 `protobuf:"varint,1,opt,name=connections,proto3" json:"connections,omitempty"`
+	// records_in were accepted from producers.
+	RecordsIn int64 `protobuf:"varint,2,opt,name=records_in,json=recordsIn,proto3" json:"records_in,omitempty"`
+	// bytes_in were accepted from producers.
+	BytesIn int64 `protobuf:"varint,3,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	// bytes_out were returned to consumers.
+	BytesOut int64 `protobuf:"varint,4,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	// replication_bytes_out were returned to followers.
+	ReplicationBytesOut int64 `protobuf:"varint,5,opt,name=replication_bytes_out,json=replicationBytesOut,proto3" json:"replication_bytes_out,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *BrokerTraffic) Reset() {
+	*x = BrokerTraffic{}
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokerTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokerTraffic) ProtoMessage() {}
+
+func (x *BrokerTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokerTraffic.ProtoReflect.Descriptor instead.
+func (*BrokerTraffic) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *BrokerTraffic) GetConnections() int32 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *BrokerTraffic) GetRecordsIn() int64 {
+	if x != nil {
+		return x.RecordsIn
+	}
+	return 0
+}
+
+func (x *BrokerTraffic) GetBytesIn() int64 {
+	if x != nil {
+		return x.BytesIn
+	}
+	return 0
+}
+
+func (x *BrokerTraffic) GetBytesOut() int64 {
+	if x != nil {
+		return x.BytesOut
+	}
+	return 0
+}
+
+func (x *BrokerTraffic) GetReplicationBytesOut() int64 {
+	if x != nil {
+		return x.ReplicationBytesOut
+	}
+	return 0
+}
+
 // OldTransaction is a transaction that is open in a partition.
 type OldTransaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -594,7 +685,7 @@ type OldTransaction struct {
 
 func (x *OldTransaction) Reset() {
 	*x = OldTransaction{}
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +697,7 @@ func (x *OldTransaction) String() string {
 func (*OldTransaction) ProtoMessage() {}
 
 func (x *OldTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +710,7 @@ func (x *OldTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldTransaction.ProtoReflect.Descriptor instead.
 func (*OldTransaction) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OldTransaction) GetTopic() string {
@@ -689,7 +780,7 @@ type DirectoryHealth struct {
 
 func (x *DirectoryHealth) Reset() {
 	*x = DirectoryHealth{}
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +792,7 @@ func (x *DirectoryHealth) String() string {
 func (*DirectoryHealth) ProtoMessage() {}
 
 func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +805,7 @@ func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectoryHealth.ProtoReflect.Descriptor instead.
 func (*DirectoryHealth) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DirectoryHealth) GetPath() string {
@@ -786,7 +877,7 @@ type TopicSize struct {
 
 func (x *TopicSize) Reset() {
 	*x = TopicSize{}
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -798,7 +889,7 @@ func (x *TopicSize) String() string {
 func (*TopicSize) ProtoMessage() {}
 
 func (x *TopicSize) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -811,7 +902,7 @@ func (x *TopicSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSize.ProtoReflect.Descriptor instead.
 func (*TopicSize) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TopicSize) GetTopic() string {
@@ -855,7 +946,7 @@ type FetchFailure struct {
 
 func (x *FetchFailure) Reset() {
 	*x = FetchFailure{}
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +958,7 @@ func (x *FetchFailure) String() string {
 func (*FetchFailure) ProtoMessage() {}
 
 func (x *FetchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +971,7 @@ func (x *FetchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchFailure.ProtoReflect.Descriptor instead.
 func (*FetchFailure) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FetchFailure) GetLeaderId() int32 {
@@ -961,7 +1052,7 @@ type ListenerCertificate struct {
 
 func (x *ListenerCertificate) Reset() {
 	*x = ListenerCertificate{}
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1064,7 @@ func (x *ListenerCertificate) String() string {
 func (*ListenerCertificate) ProtoMessage() {}
 
 func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1077,7 @@ func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListenerCertificate.ProtoReflect.Descriptor instead.
 func (*ListenerCertificate) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListenerCertificate) GetListener() string {
@@ -1035,7 +1126,7 @@ type GivenUpRecords struct {
 
 func (x *GivenUpRecords) Reset() {
 	*x = GivenUpRecords{}
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1138,7 @@ func (x *GivenUpRecords) String() string {
 func (*GivenUpRecords) ProtoMessage() {}
 
 func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1151,7 @@ func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GivenUpRecords.ProtoReflect.Descriptor instead.
 func (*GivenUpRecords) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GivenUpRecords) GetTopic() string {
@@ -1134,7 +1225,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1237,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1250,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FailedReplica) GetTopic() string {
@@ -1194,7 +1285,7 @@ type ReadMetadataRequest struct {
 
 func (x *ReadMetadataRequest) Reset() {
 	*x = ReadMetadataRequest{}
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1297,7 @@ func (x *ReadMetadataRequest) String() string {
 func (*ReadMetadataRequest) ProtoMessage() {}
 
 func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1310,7 @@ func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataRequest.ProtoReflect.Descriptor instead.
 func (*ReadMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadMetadataRequest) GetAsOf() *AsOf {
@@ -1240,7 +1331,7 @@ type ReadMetadataResponse struct {
 
 func (x *ReadMetadataResponse) Reset() {
 	*x = ReadMetadataResponse{}
-	mi := &file_quorum_v1_health_proto_msgTypes[14]
+	mi := &file_quorum_v1_health_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1343,7 @@ func (x *ReadMetadataResponse) String() string {
 func (*ReadMetadataResponse) ProtoMessage() {}
 
 func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[14]
+	mi := &file_quorum_v1_health_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1356,7 @@ func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataResponse.ProtoReflect.Descriptor instead.
 func (*ReadMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{14}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadMetadataResponse) GetData() []byte {
@@ -1290,7 +1381,7 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\fHealthReport\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12/\n" +
-	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xf9\x06\n" +
+	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xad\a\n" +
 	"\fBrokerHealth\x12!\n" +
 	"\fbroker_epoch\x18\x01 \x01(\x03R\vbrokerEpoch\x12<\n" +
 	"\vdirectories\x18\x02 \x03(\v2\x1a.quorum.v1.DirectoryHealthR\vdirectories\x12>\n" +
@@ -1310,7 +1401,15 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\x16transactional_id_bytes\x18\x16 \x01(\x03R\x14transactionalIdBytes\x12;\n" +
 	"\x1atransactional_id_bytes_max\x18\x17 \x01(\x03R\x17transactionalIdBytesMax\x12:\n" +
 	"\x19blocked_transactional_ids\x18\x18 \x03(\tR\x17blockedTransactionalIds\x126\n" +
-	"\x17missing_internal_topics\x18\x19 \x03(\tR\x15missingInternalTopics\"\xbe\x01\n" +
+	"\x17missing_internal_topics\x18\x19 \x03(\tR\x15missingInternalTopics\x122\n" +
+	"\atraffic\x18\x1a \x01(\v2\x18.quorum.v1.BrokerTrafficR\atraffic\"\xbc\x01\n" +
+	"\rBrokerTraffic\x12 \n" +
+	"\vconnections\x18\x01 \x01(\x05R\vconnections\x12\x1d\n" +
+	"\n" +
+	"records_in\x18\x02 \x01(\x03R\trecordsIn\x12\x19\n" +
+	"\bbytes_in\x18\x03 \x01(\x03R\abytesIn\x12\x1b\n" +
+	"\tbytes_out\x18\x04 \x01(\x03R\bbytesOut\x122\n" +
+	"\x15replication_bytes_out\x18\x05 \x01(\x03R\x13replicationBytesOut\"\xbe\x01\n" +
 	"\x0eOldTransaction\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12\x1f\n" +
@@ -1401,7 +1500,7 @@ func file_quorum_v1_health_proto_rawDescGZIP() []byte {
 }
 
 var file_quorum_v1_health_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_quorum_v1_health_proto_goTypes = []any{
 	(DirectoryState)(0),          // 0: quorum.v1.DirectoryState
 	(FetchStep)(0),               // 1: quorum.v1.FetchStep
@@ -1411,44 +1510,46 @@ var file_quorum_v1_health_proto_goTypes = []any{
 	(*ListHealthResponse)(nil),   // 5: quorum.v1.ListHealthResponse
 	(*HealthReport)(nil),         // 6: quorum.v1.HealthReport
 	(*BrokerHealth)(nil),         // 7: quorum.v1.BrokerHealth
-	(*OldTransaction)(nil),       // 8: quorum.v1.OldTransaction
-	(*DirectoryHealth)(nil),      // 9: quorum.v1.DirectoryHealth
-	(*TopicSize)(nil),            // 10: quorum.v1.TopicSize
-	(*FetchFailure)(nil),         // 11: quorum.v1.FetchFailure
-	(*ListenerCertificate)(nil),  // 12: quorum.v1.ListenerCertificate
-	(*GivenUpRecords)(nil),       // 13: quorum.v1.GivenUpRecords
-	(*FailedReplica)(nil),        // 14: quorum.v1.FailedReplica
-	(*ReadMetadataRequest)(nil),  // 15: quorum.v1.ReadMetadataRequest
-	(*ReadMetadataResponse)(nil), // 16: quorum.v1.ReadMetadataResponse
-	(DialFailure)(0),             // 17: quorum.v1.DialFailure
-	(*AsOf)(nil),                 // 18: quorum.v1.AsOf
+	(*BrokerTraffic)(nil),        // 8: quorum.v1.BrokerTraffic
+	(*OldTransaction)(nil),       // 9: quorum.v1.OldTransaction
+	(*DirectoryHealth)(nil),      // 10: quorum.v1.DirectoryHealth
+	(*TopicSize)(nil),            // 11: quorum.v1.TopicSize
+	(*FetchFailure)(nil),         // 12: quorum.v1.FetchFailure
+	(*ListenerCertificate)(nil),  // 13: quorum.v1.ListenerCertificate
+	(*GivenUpRecords)(nil),       // 14: quorum.v1.GivenUpRecords
+	(*FailedReplica)(nil),        // 15: quorum.v1.FailedReplica
+	(*ReadMetadataRequest)(nil),  // 16: quorum.v1.ReadMetadataRequest
+	(*ReadMetadataResponse)(nil), // 17: quorum.v1.ReadMetadataResponse
+	(DialFailure)(0),             // 18: quorum.v1.DialFailure
+	(*AsOf)(nil),                 // 19: quorum.v1.AsOf
 }
 var file_quorum_v1_health_proto_depIdxs = []int32{
 	7,  // 0: quorum.v1.ReportHealthRequest.health:type_name -> quorum.v1.BrokerHealth
 	6,  // 1: quorum.v1.ListHealthResponse.reports:type_name -> quorum.v1.HealthReport
 	7,  // 2: quorum.v1.HealthReport.health:type_name -> quorum.v1.BrokerHealth
-	9,  // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
-	11, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
-	12, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
-	13, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
-	14, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
-	8,  // 8: quorum.v1.BrokerHealth.old_transactions:type_name -> quorum.v1.OldTransaction
-	0,  // 9: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
-	10, // 10: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
-	1,  // 11: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
-	17, // 12: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
-	18, // 13: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
-	2,  // 14: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
-	4,  // 15: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
-	15, // 16: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
-	3,  // 17: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
-	5,  // 18: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
-	16, // 19: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
-	17, // [17:20] is the sub-list for method output_type
-	14, // [14:17] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	10, // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
+	12, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
+	13, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
+	14, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
+	15, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
+	9,  // 8: quorum.v1.BrokerHealth.old_transactions:type_name -> quorum.v1.OldTransaction
+	8,  // 9: quorum.v1.BrokerHealth.traffic:type_name -> quorum.v1.BrokerTraffic
+	0,  // 10: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
+	11, // 11: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
+	1,  // 12: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
+	18, // 13: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
+	19, // 14: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
+	2,  // 15: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
+	4,  // 16: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
+	16, // 17: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
+	3,  // 18: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
+	5,  // 19: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
+	17, // 20: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
+	18, // [18:21] is the sub-list for method output_type
+	15, // [15:18] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_health_proto_init() }
@@ -1464,7 +1565,7 @@ func file_quorum_v1_health_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_health_proto_rawDesc), len(file_quorum_v1_health_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
