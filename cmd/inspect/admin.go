@@ -119,18 +119,19 @@ func (a *Admin) RetryDial(ctx context.Context, send func() error) error {
 type metadataOffsets struct {
 	next    int64           // next metadata offset of the active controller
 	brokers map[int32]int64 // next metadata offset of each broker, from its last heartbeat
+	heardMs map[int32]int64 // time of that heartbeat
 }
 
 // fetchOffsets queries the quorum. If c is nil, it sends DescribeQuorum to a broker instead.
 func fetchOffsets(ctx context.Context, c *client.Client, cl *kgo.Client) (metadataOffsets, error) {
-	s := metadataOffsets{brokers: make(map[int32]int64)}
+	s := metadataOffsets{brokers: make(map[int32]int64), heardMs: make(map[int32]int64)}
 	if c != nil {
 		status, err := c.ActiveStatus(ctx)
 		if err != nil {
 			return s, err
 		}
 		for _, o := range status.GetObservers() {
-			s.brokers[o.GetBrokerId()] = o.GetNextMetadataOffset()
+			s.brokers[o.GetBrokerId()], s.heardMs[o.GetBrokerId()] = o.GetNextMetadataOffset(), o.GetHeardMs()
 		}
 		s.next = status.GetNextMetadataOffset()
 		return s, nil
@@ -150,7 +151,7 @@ func fetchOffsets(ctx context.Context, c *client.Client, cl *kgo.Client) (metada
 	}
 	p := resp.Topics[0].Partitions[0]
 	for _, o := range p.Observers {
-		s.brokers[o.ReplicaID] = o.LogEndOffset
+		s.brokers[o.ReplicaID], s.heardMs[o.ReplicaID] = o.LogEndOffset, o.LastFetchTimestamp
 	}
 	s.next = p.HighWatermark
 	return s, kerr.ErrorForCode(p.ErrorCode)

@@ -84,7 +84,7 @@ func (b *probedBroker) nearlyFull(img *fsm.Image) *Problem {
 		return nil
 	}
 	for _, d := range b.health.GetDirectories() {
-		if d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2) && d.GetState() != quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
+		if isNearlyFull(d) && d.GetState() != quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
 			state := "nearly full"
 			if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
 				state = "full"
@@ -93,6 +93,10 @@ func (b *probedBroker) nearlyFull(img *fsm.Image) *Problem {
 		}
 	}
 	return nil
+}
+
+func isNearlyFull(d *quorumv1.DirectoryHealth) bool {
+	return d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2)
 }
 
 func diskUsage(d *quorumv1.DirectoryHealth) string {

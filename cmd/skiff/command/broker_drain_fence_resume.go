@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -70,15 +69,4 @@ func noteHold(cmd *cobra.Command, id int32, resp *controllerv1.HoldBrokerRespons
 	if n := resp.GetRemainingLeaders(); n > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d still leads %d partitions that have no other in-sync replica; see `skiff broker describe %d`\n", id, n, id)
 	}
-}
-
-// brokerHold returns the restriction that an operator has set on the broker, or "".
-func brokerHold(b *fsm.Broker) string {
-	switch {
-	case b.Drained():
-		return "drained"
-	case b.HeldFenced():
-		return "fenced"
-	}
-	return ""
 }

@@ -33,7 +33,9 @@ func (f *finder) brokerWait() *cobra.Command {
 a broker, before you restart the next one.
 
 Partitions without a leader do not count, nor do replicas that a reassignment is still adding.
-The command exits with 10 if --timeout passes first. Here the default of --timeout is 10m.`,
+The command exits with 10 if --timeout passes first. Here the default of --timeout is 10m.
+
+It needs Describe on the cluster. With only --bootstrap-server, it also needs Describe on all topics of the broker.`,
 		Example: "  skiff broker wait 2 --timeout 30m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseBroker(args[0])
@@ -45,12 +47,10 @@ The command exits with 10 if --timeout passes first. Here the default of --timeo
 			}
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			img, err := f.awaitBroker(ctx, id)
+			s, err := f.awaitBroker(ctx, id)
 			if err != nil {
 				return err
 			}
-			b, _ := img.Broker(id)
-			s := summariseBroker(img, b)
 			table := output.Rows{Head: []string{"id", "state", "replicas", "out of isr"}}
 			table.Add(s.ID, s.State, s.Replicas, s.OutOfISR)
 			return output.Print(cmd.OutOrStdout(), f.format, s, table)
@@ -58,30 +58,30 @@ The command exits with 10 if --timeout passes first. Here the default of --timeo
 	}
 }
 
-// awaitBroker returns the first metadata in which the broker is in sync. It prints each new obstacle. An error of the
-// first read ends the command, because the address or the credentials are probably wrong.
+// awaitBroker returns the broker once it is in sync. It prints each new obstacle. An error of the first read ends the
+// command, because the address or the credentials are probably wrong.
 //
 // It also waits for a new heartbeat, because a machine that was just reset stays in its ISRs until its session ends.
-func (f *finder) awaitBroker(ctx context.Context, id int32) (*fsm.Image, error) {
+func (f *finder) awaitBroker(ctx context.Context, id int32) (none inspect.Broker, _ error) {
 	obstacle, firstHeardMs := "", int64(0)
 	for {
-		img, heardMs, err := f.confirmedImage(ctx, id)
-		if err != nil && obstacle == "" && !errors.Is(err, errNoController) {
-			return nil, err
+		r, err := f.readiness(ctx, id)
+		if err != nil && obstacle == "" {
+			return none, err
 		}
 		if err == nil {
-			firstHeardMs = cmp.Or(firstHeardMs, heardMs)
-			if err = brokerd.CheckInSync(img, id); err == nil && heardMs > 0 && heardMs != firstHeardMs {
-				return img, nil
+			firstHeardMs = cmp.Or(firstHeardMs, r.HeardMs)
+			if r.Obstacle == nil && r.HeardMs > 0 && r.HeardMs != firstHeardMs {
+				return r.Broker, nil
 			}
-			err = cmp.Or(err, errNoHeartbeat)
+			err = cmp.Or(r.Obstacle, errNoHeartbeat)
 		}
 		if err.Error() != obstacle && (ctx.Err() == nil || obstacle == "") {
 			obstacle = err.Error()
 			fmt.Fprintln(f.stderr, "waiting:", obstacle)
 		}
 		if !sleep.For(ctx, brokerWaitInterval) {
-			return nil, &exit.Error{
+			return none, &exit.Error{
 				Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("broker %d is not in sync after %s: %s", id, f.timeout, obstacle),
 				Fix: "do not restart another broker; run `skiff doctor` to find the cause",
 			}
@@ -89,16 +89,31 @@ func (f *finder) awaitBroker(ctx context.Context, id int32) (*fsm.Image, error) 
 	}
 }
 
-var (
-	errNoController = errors.New("no controller is active, so the metadata may be stale")
-	errNoHeartbeat  = errors.New("the broker has not sent its next heartbeat")
-)
+var errNoHeartbeat = errors.New("the broker has not sent its next heartbeat")
+
+// readiness checks the broker once, in the quorum's metadata if the command has its addresses.
+func (f *finder) readiness(ctx context.Context, id int32) (r inspect.Readiness, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, brokerWaitRead)
+	defer cancel()
+	if len(f.knownControllers()) == 0 {
+		return readCluster(f, func(c *inspect.Cluster) (inspect.Result[inspect.Readiness], error) { return c.ServedReadiness(ctx, id) })
+	}
+	img, heardMs, err := f.confirmedImage(ctx, id)
+	if errors.Is(err, inspect.ErrNoController) {
+		return inspect.Readiness{Obstacle: err}, nil
+	} else if err != nil {
+		return r, err
+	}
+	if b, ok := img.Broker(id); ok {
+		r.Broker = inspect.BrokerOf(img, b).Broker
+	}
+	r.Obstacle, r.HeardMs = brokerd.CheckInSync(img, id), heardMs
+	return r, nil
+}
 
 // confirmedImage returns metadata that is as new as the active controller's. Without a controller a dead broker is
 // never fenced, so older metadata proves nothing. heardMs is the time of the broker's last heartbeat, if it is positive.
 func (f *finder) confirmedImage(ctx context.Context, id int32) (_ *fsm.Image, heardMs int64, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, brokerWaitRead)
-	defer cancel()
 	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -108,7 +123,7 @@ func (f *finder) confirmedImage(ctx context.Context, id int32) (_ *fsm.Image, he
 	defer cancelStatus()
 	status, err := c.ActiveStatus(statusCtx)
 	if err != nil && statusCtx.Err() != nil {
-		return nil, 0, errNoController
+		return nil, 0, inspect.ErrNoController
 	} else if err != nil {
 		return nil, 0, advice.QuorumError("read the metadata", err)
 	}

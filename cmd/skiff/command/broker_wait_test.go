@@ -1,8 +1,11 @@
 package command
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -10,11 +13,34 @@ import (
 
 func TestBrokerWaitDoesNotTrustASilentBrokerThatIsNotFencedYet(t *testing.T) {
 	t.Parallel()
+	for name, find := range map[string]func(*brokerdtest.Cluster) *finder{
+		"quorum": func(c *brokerdtest.Cluster) *finder { return finderOf(c.Quorum) }, "brokers": brokersFinder,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := brokerdtest.New(t, 1, 3, nil)
+				c.CreateTopic("orders", 3, 3, map[string]*string{"min.insync.replicas": new("3")})
+				expectExit(t, find(c).brokerWait(), "2", exit.CodeOK, "active")
+				c.Isolate(c.Broker(2))
+				expectExit(t, find(c).brokerWait(), "2", exit.CodeUnhealthy, "broker 2 is not in sync")
+			})
+		})
+	}
+}
+
+func TestBrokerWaitWithOnlyBrokersFindsAReplicaThatLags(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := brokerdtest.New(t, 1, 3, nil)
-		c.CreateTopic("orders", 3, 3, map[string]*string{"min.insync.replicas": new("3")})
-		expectExit(t, finderOf(c.Quorum).brokerWait(), "2", exit.CodeOK, "active")
-		c.Isolate(c.Broker(2))
-		expectExit(t, finderOf(c.Quorum).brokerWait(), "2", exit.CodeUnhealthy, "broker 2 is not in sync")
+		c := brokerdtest.New(t, 1, 2, nil)
+		c.CreateTopic("orders", 1, 2, nil)
+		leader := c.Leader("orders", 0)
+		follower := c.Broker(3 - leader.ID)
+		c.Quorum.Net.Partition(leader.Name, follower.Name)
+		fillTopic(t, c, "orders", 5, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+		c.AwaitISR("orders", 0, leader.ID)
+		expectExit(t, brokersFinder(c).brokerWait(), fmt.Sprint(follower.ID), exit.CodeUnhealthy, "is not in the ISR of orders-0")
+		c.Heal(follower)
+		expectExit(t, brokersFinder(c).brokerWait(), fmt.Sprint(follower.ID), exit.CodeOK, "active")
 	})
 }

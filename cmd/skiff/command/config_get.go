@@ -18,13 +18,6 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// configValue is one key in the output of get.
-type configValue struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"`
-	Source string `json:"source"`
-}
-
 func configGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "get topic NAME|group ID|broker ID|cluster [KEY...]", Short: "Show the effective configs of a topic, a group, a broker or the cluster",
@@ -54,24 +47,20 @@ func configGet() *cobra.Command {
 			if described.Err != nil {
 				return exit.Failed(advice.ForError(described.Err), "%s: %s", target, advice.KafkaMessage(described.Err, described.ErrMessage))
 			}
-			var values []configValue
-			for _, c := range described.Configs {
-				values = append(values, configValue{Key: c.Key, Value: c.MaybeValue(), Source: c.Source.String()})
-			}
-			return f.printConfigs(cmd, target, values)
+			return f.printConfigs(cmd, target, inspect.ConfigValuesOf(described))
 		})
 	}
 	return f.asOfFlag(cmd)
 }
 
 // printConfigs prints the requested keys, or all keys if none were requested.
-func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []configValue) error {
+func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []inspect.ConfigValue) error {
 	for _, key := range target.rest {
-		if !target.lookup(key) && !slices.ContainsFunc(values, func(v configValue) bool { return v.Key == key }) {
+		if !target.lookup(key) && !slices.ContainsFunc(values, func(v inspect.ConfigValue) bool { return v.Key == key }) {
 			return target.unknownKey(key)
 		}
 	}
-	wanted := []configValue{}
+	wanted := []inspect.ConfigValue{}
 	table := output.Rows{Head: []string{"key", "value", "source"}}
 	for _, v := range values {
 		if len(target.rest) > 0 && !slices.Contains(target.rest, v.Key) {
@@ -87,7 +76,7 @@ func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []
 const configValueMax = 20
 
 // addConfigRow puts a long value below its row, so that one list of listeners does not widen the whole table.
-func addConfigRow(table *output.Rows, format output.Format, v configValue) {
+func addConfigRow(table *output.Rows, format output.Format, v inspect.ConfigValue) {
 	if format == output.Wide || len(v.Value) <= configValueMax {
 		table.Add(v.Key, v.Value, v.Source)
 		return
@@ -102,38 +91,12 @@ func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
 	if err != nil {
 		return err
 	}
-	own, source := target.resource(), kmsg.ConfigSourceDynamicBrokerConfig
-	switch {
-	case target.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
-		if _, ok := img.TopicByName(target.name); !ok {
-			return missingAsOf(img, target.name)
-		}
-		source = kmsg.ConfigSourceDynamicTopicConfig
-	case own == fsm.GroupResource(target.name):
-		source = kmsg.ConfigSourceGroupConfig
-	case target.name == "":
-		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	if _, ok := img.TopicByName(target.name); !ok && target.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
+		return missingAsOf(img, target.name)
 	}
-	var values []configValue
-	for _, c := range img.Configs(own) {
-		values = append(values, configValue{Key: c.Key, Value: c.Value, Source: source.String()})
-	}
-	if source == kmsg.ConfigSourceDynamicBrokerConfig {
-		values = append(values, inherited(img, own)...)
-	}
+	values := inspect.DynamicConfigs(img, target.resource())
 	fmt.Fprintln(cmd.ErrOrStderr(), "showing dynamic configs only; defaults and values from broker files are not in the history")
 	return f.printConfigs(cmd, target, values)
-}
-
-// inherited returns the cluster-wide configs that the broker does not override.
-func inherited(img *fsm.Image, broker fsm.ConfigResource) []configValue {
-	var values []configValue
-	for _, c := range img.Configs(fsm.BrokerResource("")) {
-		if _, own := img.ConfigValue(broker, c.Key); !own {
-			values = append(values, configValue{Key: c.Key, Value: c.Value, Source: kmsg.ConfigSourceDynamicDefaultBrokerConfig.String()})
-		}
-	}
-	return values
 }
 
 // describe sends DescribeConfigs for the resource.

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
@@ -39,7 +40,7 @@ func printCommand(role config.Role) *cobra.Command {
 			if v.Source.Kind == config.SourceFile {
 				source = "file " + source // like "flag --node-id"; a source of two words moves below its row if it is long
 			}
-			addConfigRow(&table, format, configValue{Key: v.Key.Name, Value: v.Shown(), Source: source})
+			addConfigRow(&table, format, inspect.ConfigValue{Key: v.Key.Name, Value: v.Shown(), Source: source})
 		}
 		for _, w := range values.Warnings() {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", w)

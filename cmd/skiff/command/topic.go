@@ -34,6 +34,3 @@ func ids(list []int32) string {
 	}
 	return strings.Join(words, ",")
 }
-
-// idText formats a topic id as Kafka's tools do.
-func idText(t *fsm.Topic) string { return t.ID().String() }

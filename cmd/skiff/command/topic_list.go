@@ -1,92 +1,47 @@
 package command
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/fsm"
 )
-
-// topicSummary is one topic in the output of list.
-type topicSummary struct {
-	Name            string `json:"name"`
-	ID              string `json:"id"`
-	Partitions      int    `json:"partitions"`
-	Replicas        int    `json:"replication_factor"`
-	UnderReplicated int    `json:"under_replicated"`
-	Leaderless      int    `json:"leaderless"`
-}
 
 func (f *finder) topicList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List topics", Args: noArgs,
+		Long: `List the topics that you may describe. SIZE is the size of one copy; -o wide adds the size of all
+replicas. Sizes need Describe on the cluster; without that right the command leaves them out.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.asOf != "" {
-				return f.listAsOf(cmd)
+			list, err := f.listTopics(cmd)
+			if err != nil {
+				return err
 			}
-			return f.kafkaReads(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				topics, err := admin.ListTopicsWithInternal(ctx)
-				if err != nil {
-					return err
-				}
-				list := []topicSummary{}
-				for _, t := range topics.Sorted() {
-					list = append(list, summarise(t))
-				}
-				return output.Print(cmd.OutOrStdout(), f.format, list, topicTable(list))
-			})
+			table := output.Rows{
+				Head: []string{"name", "id", "partitions", "replicas", "under-replicated", "leaderless", "size", "on disk"},
+				Wide: []string{"id", "on disk"},
+			}
+			for _, s := range list {
+				table.Add(s.Name, s.ID, s.Partitions, s.Replicas, s.UnderReplicated, s.Leaderless, knownSize(s.SizeBytes), knownSize(s.DiskBytes))
+			}
+			return output.Print(cmd.OutOrStdout(), f.format, list, withoutEmpty(table, "size"))
 		},
 	}
 }
 
-func topicTable(list []topicSummary) output.Rows {
-	table := output.Rows{Head: []string{"name", "id", "partitions", "replication factor", "under-replicated", "leaderless"}}
-	for _, s := range list {
-		table.Add(s.Name, s.ID, s.Partitions, s.Replicas, s.UnderReplicated, s.Leaderless)
+func (f *finder) listTopics(cmd *cobra.Command) ([]inspect.ListedTopic, error) {
+	if f.asOf == "" {
+		ctx, cancel := f.withTimeout(cmd)
+		defer cancel()
+		return readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTopic], error) { return c.Topics(ctx) })
 	}
-	return table
-}
-
-func summarise(t kadm.TopicDetail) topicSummary {
-	s := topicSummary{Name: t.Topic, ID: topicID(t.ID), Partitions: len(t.Partitions)}
-	for _, p := range t.Partitions {
-		s.Replicas = max(s.Replicas, len(p.Replicas)) // partitions can differ during a reassignment
-		if len(p.ISR) < len(p.Replicas) {
-			s.UnderReplicated++
-		}
-		if p.Leader < 0 {
-			s.Leaderless++
-		}
-	}
-	return s
-}
-
-// listAsOf lists the topics at the time of --as-of, from the quorum's history.
-func (f *finder) listAsOf(cmd *cobra.Command) error {
 	img, err := f.publicImage(cmd)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	list := []topicSummary{}
+	list := []inspect.ListedTopic{}
 	for t := range img.Topics() {
-		list = append(list, summariseAsOf(t))
+		list = append(list, inspect.TopicOf(img, t, nil).Listed())
 	}
-	return output.Print(cmd.OutOrStdout(), f.format, list, topicTable(list))
-}
-
-func summariseAsOf(t *fsm.Topic) topicSummary {
-	s := topicSummary{Name: t.Name(), ID: idText(t), Partitions: int(t.NumPartitions())}
-	for _, p := range t.Partitions() {
-		s.Replicas = max(s.Replicas, len(p.Replicas))
-		if len(p.ISR) < len(p.Replicas) {
-			s.UnderReplicated++
-		}
-		if p.Leader < 0 {
-			s.Leaderless++
-		}
-	}
-	return s
+	return list, nil
 }

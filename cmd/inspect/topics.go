@@ -1,0 +1,227 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// Topic is a topic with its partitions.
+type Topic struct {
+	Name string `json:"name"`
+	ID   string `json:"id"`
+	// Configs holds the topic's own configs, without defaults. It is nil if they could not be read.
+	Configs    map[string]string `json:"configs"`
+	Partitions []Partition       `json:"partitions"`
+	// Err is set if the topic could not be described. Only its name is valid then.
+	Err error `json:"-"`
+}
+
+// Partition is a partition of a Topic. The pointers are nil if the brokers were not asked, or could not respond.
+type Partition struct {
+	Partition   int32   `json:"partition"`
+	Leader      int32   `json:"leader"`
+	LeaderEpoch int32   `json:"leader_epoch"`
+	Replicas    []int32 `json:"replicas"`
+	ISR         []int32 `json:"isr"`
+	Offline     []int32 `json:"offline_replicas"`
+	// StartOffset is the log start offset, and EndOffset the high watermark.
+	StartOffset *int64 `json:"start_offset"`
+	EndOffset   *int64 `json:"end_offset"`
+	// SizeBytes is the size of the largest replica.
+	SizeBytes *int64 `json:"size_bytes"`
+	// Logs is parallel to Replicas.
+	Logs []ReplicaLog `json:"logs"`
+}
+
+// ReplicaLog is the log of one replica. The pointers are as in Partition.
+type ReplicaLog struct {
+	Broker int32 `json:"broker"`
+	// Path is the log directory on the broker.
+	Path      string `json:"path"`
+	SizeBytes *int64 `json:"size_bytes"`
+	// EndOffset is the log end offset, and Lag the number of offsets from there up to the high watermark.
+	EndOffset *int64 `json:"log_end_offset"`
+	Lag       *int64 `json:"lag"`
+}
+
+// ListedTopic is the summary of a Topic.
+type ListedTopic struct {
+	Name            string `json:"name"`
+	ID              string `json:"id"`
+	Partitions      int    `json:"partitions"`
+	Replicas        int    `json:"replication_factor"`
+	UnderReplicated int    `json:"under_replicated"`
+	Leaderless      int    `json:"leaderless"`
+	// SizeBytes is the size of one copy of the topic. It is nil unless the size of every partition is known.
+	SizeBytes *int64 `json:"size_bytes"`
+	// DiskBytes is the size of all replicas whose brokers have responded.
+	DiskBytes *int64 `json:"disk_bytes"`
+}
+
+// Listed summarises the topic.
+func (t Topic) Listed() ListedTopic {
+	s := ListedTopic{Name: t.Name, ID: t.ID, Partitions: len(t.Partitions)}
+	for _, p := range t.Partitions {
+		s.Replicas = max(s.Replicas, len(p.Replicas)) // partitions can differ during a reassignment
+		if len(p.ISR) < len(p.Replicas) {
+			s.UnderReplicated++
+		}
+		if p.Leader < 0 {
+			s.Leaderless++
+		}
+		s.SizeBytes = plus(s.SizeBytes, p.SizeBytes)
+		for _, log := range p.Logs {
+			s.DiskBytes = plus(s.DiskBytes, log.SizeBytes)
+		}
+	}
+	if slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.SizeBytes == nil }) {
+		s.SizeBytes = nil
+	}
+	return s
+}
+
+// plus returns the sum of the values that are known.
+func plus(a, b *int64) *int64 {
+	switch {
+	case a == nil:
+		return b
+	case b == nil:
+		return a
+	}
+	return new(*a + *b)
+}
+
+// TopicOf returns what the metadata has about a topic. If numbers is nil, the result has all partitions.
+func TopicOf(img *fsm.Image, t *fsm.Topic, numbers []int32) Topic {
+	d := Topic{Name: t.Name(), ID: t.ID().String(), Configs: map[string]string{}, Partitions: []Partition{}}
+	for _, c := range img.Configs(fsm.TopicResource(t.Name())) {
+		d.Configs[c.Key] = c.Value
+	}
+	add := func(n int32, p fsm.Partition) {
+		offline := slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
+			b, ok := img.Broker(id)
+			return ok && !b.Fenced && b.Online(p.DirectoryOf(id))
+		})
+		d.add(Partition{Partition: n, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: offline})
+	}
+	if numbers == nil {
+		for n, p := range t.Partitions() {
+			add(n, p)
+		}
+	}
+	for _, n := range numbers {
+		if p, ok := t.Partition(n); ok {
+			add(n, p)
+		}
+	}
+	return d
+}
+
+func (t *Topic) add(p Partition) {
+	p.Logs = make([]ReplicaLog, len(p.Replicas))
+	for i, id := range p.Replicas {
+		p.Logs[i].Broker = id
+	}
+	t.Partitions = append(t.Partitions, p)
+}
+
+// topics returns the named topics as clients see them, or all that the user may describe. They are sorted by name.
+func (a *Admin) topics(ctx context.Context, names ...string) ([]Topic, error) {
+	req := kmsg.NewPtrMetadataRequest() // kadm would use a cache, and fail as a whole if one topic is denied
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(ctx, a.Kafka)
+	if err != nil {
+		return nil, err
+	}
+	return topicsIn(resp), nil
+}
+
+func topicsIn(resp *kmsg.MetadataResponse) []Topic {
+	list := make([]Topic, 0, len(resp.Topics))
+	for _, t := range resp.Topics {
+		if t.Topic == nil {
+			continue
+		}
+		d := Topic{Name: *t.Topic, ID: fsm.UUID(t.TopicID).String(), Err: kerr.ErrorForCode(t.ErrorCode)}
+		for _, p := range t.Partitions {
+			d.add(Partition{Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: p.OfflineReplicas})
+		}
+		slices.SortFunc(d.Partitions, func(a, b Partition) int { return cmp.Compare(a.Partition, b.Partition) })
+		list = append(list, d)
+	}
+	slices.SortFunc(list, func(a, b Topic) int { return cmp.Compare(a.Name, b.Name) })
+	return list
+}
+
+// Topics lists the topics that the user may describe, with their sizes. Without the right to those, it warns.
+func (c *Cluster) Topics(ctx context.Context) (r Result[[]ListedTopic], err error) {
+	r.Value = []ListedTopic{}
+	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
+		return admin.ReadCurrent(ctx, func() error {
+			topics, err := admin.topics(ctx)
+			admin.addSizes(ctx, topics)
+			for _, t := range topics {
+				r.Value = append(r.Value, t.Listed())
+			}
+			return err
+		})
+	})
+	return r, err
+}
+
+// DescribeTopics returns one element for each name. It needs Describe on the topics, and warns about what needs more.
+func (c *Cluster) DescribeTopics(ctx context.Context, names []string) (r Result[[]Topic], err error) {
+	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
+		return admin.ReadCurrent(ctx, func() (err error) {
+			if r.Value, err = admin.topics(ctx, names...); err == nil {
+				admin.addConfigs(ctx, r.Value)
+				admin.measure(ctx, r.Value)
+			}
+			return err
+		})
+	})
+	return r, err
+}
+
+func (a *Admin) addConfigs(ctx context.Context, topics []Topic) {
+	var names []string
+	for _, t := range topics {
+		if t.Err == nil {
+			names = append(names, t.Name)
+		}
+	}
+	if names == nil {
+		return
+	}
+	results, err := a.DescribeTopicConfigs(ctx, names...)
+	if err != nil {
+		a.leaveOut("configs", err)
+	}
+	for _, result := range results {
+		i, found := slices.BinarySearchFunc(topics, result.Name, func(t Topic, name string) int { return cmp.Compare(t.Name, name) })
+		if result.Err != nil {
+			a.leaveOut("configs", result.Err)
+		} else if found {
+			topics[i].Configs = ownConfigs(result)
+		}
+	}
+}
+
+func ownConfigs(described kadm.ResourceConfig) map[string]string {
+	own := map[string]string{}
+	for _, c := range described.Configs {
+		if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
+			own[c.Key] = c.MaybeValue()
+		}
+	}
+	return own
+}

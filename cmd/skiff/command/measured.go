@@ -1,0 +1,35 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+)
+
+// orEmpty formats a value that may be unknown.
+func orEmpty[T any](value *T) string {
+	if value == nil {
+		return ""
+	}
+	return fmt.Sprint(*value)
+}
+
+// knownSize formats a size that may be unknown.
+func knownSize(bytes *int64) string {
+	if bytes == nil {
+		return ""
+	}
+	return output.Bytes(*bytes)
+}
+
+// withoutEmpty moves the named columns to -o wide if no row has a value in them, for example after a denial.
+func withoutEmpty(table output.Rows, columns ...string) output.Rows {
+	for _, name := range columns {
+		i := slices.Index(table.Head, name)
+		if !slices.ContainsFunc(table.Lines, func(line []string) bool { return i < len(line) && line[i] != "-" }) {
+			table.Wide = append(table.Wide, name)
+		}
+	}
+	return table
+}
