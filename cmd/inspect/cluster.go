@@ -28,7 +28,7 @@ const (
 )
 
 // ErrOnlyBrokers is returned when a call needs the quorum, and there are no addresses of quorum nodes.
-var ErrOnlyBrokers = exit.Usage("pass --controllers too; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS",
+var ErrOnlyBrokers = exit.Usage("pass --controllers too, or add it to the profile; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS",
 	"this command needs the quorum's addresses, but only brokers were specified")
 
 // Config says how to reach a cluster.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/skiff/tooltest"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/archive"
@@ -28,6 +29,9 @@ var work = map[string]func(args []string) error{
 }
 
 func TestMain(m *testing.M) {
+	if err := tooltest.Isolate(); err != nil {
+		panic(err)
+	}
 	name, args, _ := strings.Cut(os.Getenv(asProcess), " ")
 	if name == "" {
 		os.Exit(m.Run())

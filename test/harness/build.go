@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skiffmq/skiff/cmd/skiff/tooltest"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
@@ -33,18 +35,13 @@ func Main(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	if err := isolateTool(); err != nil {
+	// Tests look for whole sentences in the output of skiff, so it must not wrap.
+	if err := errors.Join(tooltest.Isolate(), os.Setenv("COLUMNS", "1000")); err != nil {
 		fmt.Fprintln(os.Stderr, "harness:", err)
 		return 1
 	}
 	run.dir, run.build = dir, sync.OnceValues(build)
 	return m.Run()
-}
-
-// isolateTool sets the environment that every skiff command of a test inherits. Tests look for whole sentences, so text
-// must not wrap.
-func isolateTool() error {
-	return os.Setenv("COLUMNS", "1000")
 }
 
 // SkipIfShort skips a test under -short, which starts no processes. Every function of this package that starts one

@@ -96,6 +96,8 @@ var layers = []string{
 	"cmd/brokerd",
 	"cmd/localcluster/netns",
 	"cmd/skiff/output",
+	"cmd/skiff/profile",
+	"cmd/skiff/tooltest",
 	"cmd/localcluster",
 	"cmd/skiff/command",
 	"cmd/skiff",

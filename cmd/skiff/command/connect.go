@@ -28,7 +28,8 @@ import (
 )
 
 // finder holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:
-// --bootstrap-server and --controllers, --config, --data, SKIFF_CONTROLLERS, SKIFF_DATA, and ./skiff-data.
+// --bootstrap-server and --controllers, --config, --data, SKIFF_CONTROLLERS, SKIFF_DATA, and ./skiff-data. If a profile
+// applies, it fills bootstrap, controllers and commandConfig before the command runs.
 type finder struct {
 	bootstrap     []string
 	controllers   []string
@@ -40,6 +41,9 @@ type finder struct {
 	format        output.Format
 	asOf          string // value of --as-of; empty means now
 	stderr        io.Writer
+	// profile is the name of the profile in use, or empty. reportProfile is called through checkProfile.
+	profile       string
+	reportProfile func() error
 	// clusterID is set by the first connection, so that all clients of one command use the same cluster.
 	clusterID string
 	// dial replaces TCP in tests.
@@ -47,7 +51,7 @@ type finder struct {
 }
 
 // errNoCluster is returned when no flag, variable or default directory identifies a cluster.
-var errNoCluster = exit.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA) or --config", "no cluster was specified, and %s contains no local cluster", dataDefault())
+var errNoCluster = exit.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA), --config or --profile", "no cluster was specified, and %s contains no local cluster", dataDefault())
 
 // addFinder adds the shared flags to a command and its subcommands.
 func addFinder(cmd *cobra.Command) *finder {
@@ -58,6 +62,7 @@ func addFinder(cmd *cobra.Command) *finder {
 	flags.StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
 	flags.StringVarP(&f.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
 	f.commandConfigFlag(flags)
+	f.profileFlag(cmd)
 	f.timeout = 10 * time.Second
 	flags.Var((*timeoutFlag)(&f.timeout), "timeout", "time limit for the whole command")
 	flags.VarP(&f.format, "output", "o", "output format")
@@ -79,6 +84,9 @@ func localFinder(data string, timeout time.Duration) *finder {
 
 // find returns the addresses of the cluster.
 func (f *finder) find() (addresses, error) {
+	if err := f.checkProfile(); err != nil {
+		return addresses{}, err
+	}
 	if len(f.bootstrap) > 0 || len(f.controllers) > 0 {
 		return addresses{brokers: f.bootstrap, controllers: f.controllers}, nil
 	}
@@ -109,7 +117,7 @@ func (f *finder) checkRunning() error {
 	if found, err := f.find(); err != nil || !found.local || !localcluster.IsStopped(f.data) {
 		return nil // the caller reports the error of find
 	}
-	return exit.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data or SKIFF_DATA", f.data),
+	return exit.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data, SKIFF_DATA or --profile", f.data),
 		"the cluster in %s is not running", f.data)
 }
 

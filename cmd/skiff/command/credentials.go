@@ -20,16 +20,19 @@ func (f *finder) commandConfigFlag(flags *pflag.FlagSet) {
 	flags.StringVar(&f.commandConfig, "command-config", os.Getenv("SKIFF_COMMAND_CONFIG"), "`FILE` with Kafka's client keys for TLS and SASL (env SKIFF_COMMAND_CONFIG)")
 }
 
-// credentials reads the security settings. Order of precedence: --command-config, SKIFF_COMMAND_CONFIG, the super user
-// of a local cluster, and the node's certificate in a container.
+// credentials reads the security settings. Order of precedence: --command-config, the profile or else
+// SKIFF_COMMAND_CONFIG, the super user of a local cluster, and the node's certificate in a container.
 func (f *finder) credentials() (*config.Client, error) {
+	if err := f.checkProfile(); err != nil {
+		return nil, err
+	}
 	if f.commandConfig != "" {
 		return config.LoadClient(f.commandConfig)
 	}
 	if path := f.localCredentials(); path != "" {
 		return config.LoadClient(path)
 	}
-	if !inContainerImage() || f.onlyBrokers() {
+	if !inContainerImage() || f.onlyBrokers() || f.profile != "" {
 		return &config.Client{}, nil
 	}
 	c, err := config.LoadContainer("/", os.Environ())

@@ -19,7 +19,8 @@ func TestEveryCommandHasAGroup(t *testing.T) {
 			t.Errorf("%s is in no group of the help", cmd.CommandPath())
 		}
 	}
-	if _, help, _ := skiff(t, "--help"); !strings.Contains(help, "\nDiagnose problems:\n  doctor ") || strings.Contains(help, "Commands:") {
+	_, help, _ := skiff(t, "--help")
+	if !strings.Contains(help, "\nDiagnose problems:\n") || !strings.Contains(help, "\nSet up this tool:\n  completion ") || strings.Contains(help, "Commands:") {
 		t.Errorf("the help must list every command under its group:\n%s", help)
 	}
 }

@@ -40,22 +40,23 @@ func Main(args []string, stdout, stderr io.Writer) int {
 func Command() *cobra.Command {
 	root := parentCommand("skiff", "A Kafka-compatible cluster with its own Raft quorum")
 	root.SilenceErrors, root.SilenceUsage = true, true
-	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
 	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand())...)
 	addHelpGroup(root, "Use a cluster:", topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
 	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
-	addHelpGroup(root, diagnoseGroup, doctorCommand(), explainCommand(), historyCommand(), healthCommand(), logCommand(), versionCommand())
+	addHelpGroup(root, "Diagnose problems:", doctorCommand(), explainCommand(), historyCommand(), healthCommand(), logCommand(), versionCommand())
 	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), reassignCommand(), electCommand(), featureCommand())
-	root.SetHelpCommandGroupID(diagnoseGroup)
+	addHelpGroup(root, toolGroup, profileCommand())
+	root.SetHelpCommandGroupID(toolGroup)
+	root.SetCompletionCommandGroupID(toolGroup)
 	refuseEmpty(root)
 	return root
 }
 
-// diagnoseGroup also lists cobra's own help command.
-const diagnoseGroup = "Diagnose problems:"
+// toolGroup also lists cobra's own commands, help and completion.
+const toolGroup = "Set up this tool:"
 
 // addHelpGroup adds commands that the help lists under a title.
 func addHelpGroup(root *cobra.Command, title string, commands ...*cobra.Command) {

@@ -11,8 +11,16 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/skiffmq/skiff/cmd/skiff/tooltest"
 	"github.com/skiffmq/skiff/internal/exit"
 )
+
+func TestMain(m *testing.M) {
+	if err := tooltest.Isolate(); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // skiff runs the tool and returns its exit code and what it wrote.
 func skiff(t *testing.T, args ...string) (code int, stdout, stderr string) {

@@ -26,6 +26,9 @@ func (f *finder) topicDelete() *cobra.Command {
 			if dryRun {
 				return f.dryRunDelete(cmd, names)
 			}
+			if err := f.checkProfile(); err != nil { // the profile must appear before the question
+				return err
+			}
 			if !yes {
 				if err := confirm(cmd, fmt.Sprintf("delete %s with all records?", strings.Join(names, ", "))); err != nil {
 					return err

@@ -1,0 +1,19 @@
+// Package tooltest gives tests of the command line a controlled environment.
+package tooltest
+
+import (
+	"errors"
+	"os"
+
+	"github.com/skiffmq/skiff/cmd/skiff/profile"
+)
+
+// Isolate keeps the developer's profiles and clusters away from this process and its children. Call it in TestMain.
+func Isolate() error {
+	// Not even root can create this directory, so a test that needs profiles must set its own file.
+	err := os.Setenv(profile.FileVariable, "/proc/skiff-test/profiles.yaml")
+	for _, name := range []string{"SKIFF_PROFILE", "SKIFF_CONTROLLERS", "SKIFF_COMMAND_CONFIG", "SKIFF_DATA", "COLUMNS"} {
+		err = errors.Join(err, os.Unsetenv(name))
+	}
+	return err
+}
