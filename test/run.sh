@@ -132,6 +132,9 @@ suite() {
 	bench/recover) ## measure `skiff quorum recover` with a million partitions
 		SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestLargeQuorumIsRecovered ./test/e2e
 		;;
+	bench/pipe) ## compare `skiff topic produce` and `consume` with kcat (needs kcat)
+		go test -run '^$' -bench PipeAgainstKcat -benchtime 5x ./test/e2e
+		;;
 	bench/tls) ## compare the CPU time of the servers for each GB, with and without TLS
 		go test -run '^$' -bench TLSOverhead -benchtime 5x ./test/security
 		;;

@@ -25,10 +25,11 @@ type Admin struct {
 	*kadm.Client
 	// Kafka is the client below Client.
 	Kafka *kgo.Client
+	// Dial returns another client with the same bootstrap servers and credentials. The caller closes it.
+	Dial func(overrides ...kgo.Opt) (*kgo.Client, error)
 	// private is set if Kafka is not the client of the Cluster.
 	private      bool
 	timeout      time.Duration
-	redial       func() (*kgo.Client, error)
 	awaitBrokers func(context.Context, *kgo.Client) error
 	warnings     []string
 }
@@ -49,7 +50,7 @@ func (c *Cluster) WithAdminAt(ctx context.Context, img *fsm.Image, do func(conte
 		return servers.Warnings, err
 	}
 	a := &Admin{timeout: c.cfg.Timeout, awaitBrokers: c.awaitBrokers, warnings: servers.Warnings}
-	a.redial = func() (*kgo.Client, error) { return c.cfg.DialBrokers(servers.Value) }
+	a.Dial = func(overrides ...kgo.Opt) (*kgo.Client, error) { return c.cfg.DialBrokers(servers.Value, overrides...) }
 	a.use(cl, false)
 	defer a.closePrivate()
 	err = do(ctx, a)
@@ -107,7 +108,7 @@ func (a *Admin) RetryDial(ctx context.Context, send func() error) error {
 		if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" || !sleep.For(ctx, pollInterval) {
 			return err
 		}
-		cl, err := a.redial()
+		cl, err := a.Dial()
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 
@@ -18,6 +19,8 @@ const (
 	OffsetEnd = -1
 	// OffsetStart asks for the log start offset.
 	OffsetStart = -2
+	// OffsetStable asks for the last stable offset. The protocol has no such timestamp, but an isolation level.
+	OffsetStable = math.MinInt64
 )
 
 // The replica ids of ListOffsets. With debugReplica, any replica responds with its own log end offset.
@@ -76,7 +79,9 @@ func (a *Admin) replicaOffsets(ctx context.Context, wanted map[int32][]Partition
 				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: id.Topic})
 			}
 			p, t := kmsg.NewListOffsetsRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
-			p.Partition, p.Timestamp = id.Partition, timestamp
+			if p.Partition, p.Timestamp = id.Partition, timestamp; timestamp == OffsetStable {
+				p.Timestamp, req.IsolationLevel = OffsetEnd, 1
+			}
 			t.Partitions = append(t.Partitions, p)
 		}
 		requests[broker] = req

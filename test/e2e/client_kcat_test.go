@@ -16,7 +16,7 @@ import (
 var kcat = client{name: "kcat", produce: produceKcat, consume: consumeKcat}
 
 // requireKcat skips the test if kcat is not installed. In CI it fails the test instead.
-func requireKcat(t *testing.T) {
+func requireKcat(t testing.TB) {
 	t.Helper()
 	if _, err := exec.LookPath("kcat"); err == nil {
 		return

@@ -89,6 +89,8 @@ var layers = []string{
 	"cmd/inspect/sample",
 	"cmd/inspect/explain",
 	"cmd/inspect",
+	"cmd/inspect/records",
+	"cmd/pipe",
 	"cmd/daemon",
 	"cmd/daemon/quorumcmd",
 	"cmd/daemon/brokercmd",

@@ -208,11 +208,13 @@ func TestEveryExampleParses(t *testing.T) {
 	var walk func(*cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		for _, line := range strings.Split(cmd.Example, "\n") {
-			if strings.TrimSpace(line) == "" {
-				continue
-			}
-			if err := checkCommandLine(line); err != nil {
-				t.Errorf("%s: invalid example %q: %v", cmd.CommandPath(), line, err)
+			for stage := range strings.SplitSeq(line, " | ") {
+				if strings.TrimSpace(stage) == "" || stage != line && !strings.Contains(stage, "skiff ") {
+					continue // an empty line, or another program in a pipeline
+				}
+				if err := checkCommandLine(stage); err != nil {
+					t.Errorf("%s: invalid example %q: %v", cmd.CommandPath(), line, err)
+				}
 			}
 		}
 		for _, sub := range cmd.Commands() {

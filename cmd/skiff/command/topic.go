@@ -12,9 +12,10 @@ import (
 
 // topicCommand manages topics. create, list, describe and delete use the Kafka protocol, so they see what clients see.
 func topicCommand() *cobra.Command {
-	cmd := parentCommand("topic", "Create, list, describe, alter, delete and undelete topics")
+	cmd := parentCommand("topic", "Manage topics, and write and read their records")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.topicCreate(), f.asOfFlag(f.topicList()), f.asOfFlag(f.topicDescribe()), f.topicAlter(), f.topicDelete(), f.topicUndelete())
+	cmd.AddCommand(f.topicProduce(), f.topicConsume(), f.topicTrim())
 	return cmd
 }
 
