@@ -5,23 +5,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 )
-
-// listedQuota is one quota in the output of list.
-type listedQuota struct {
-	Entity []quotaPart `json:"entity"`
-	Key    string      `json:"key"`
-	Value  float64     `json:"value"`
-}
-
-// quotaPart is one component of a quota entity. Name is nil for the default entity.
-type quotaPart struct {
-	Type string  `json:"type"`
-	Name *string `json:"name"`
-}
 
 func (f *finder) quotaList() *cobra.Command {
 	return &cobra.Command{
@@ -43,17 +31,13 @@ func (f *finder) quotaList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			list := []listedQuota{}
+			list := []inspect.Quota{}
 			table := output.Rows{Head: []string{"key", "value", "clients"}}
 			for q := range img.Quotas() {
 				if !target.covers(q.Entity) {
 					continue
 				}
-				l := listedQuota{Key: q.Key, Value: q.Value}
-				for _, p := range q.Entity.Proto() {
-					l.Entity = append(l.Entity, quotaPart{Type: p.GetType(), Name: p.Name})
-				}
-				list = append(list, l)
+				list = append(list, inspect.QuotaOf(q))
 				table.Add(q.Key, strconv.FormatFloat(q.Value, 'f', -1, 64), q.Entity)
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)

@@ -54,7 +54,7 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 				return firstError(f.printGrants(cmd, found), f.warnOfRemovedNodes(cmd, found.image))
 			}
 			if !yes {
-				if err := confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?", len(found.acls), len(found.credentials), len(found.tokens))); err != nil {
+				if err := confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?", len(found.ACLs), len(found.Credentials), len(found.Tokens))); err != nil {
 					return err
 				}
 			}
@@ -67,18 +67,15 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 	return cmd
 }
 
-// grants is the part of the metadata that controls access.
+// grants is what review has selected.
 type grants struct {
-	acls        []fsm.ACL
-	credentials []fsm.ScramCredential
-	tokens      []*fsm.Token
+	inspect.Grants
 	// image is the current metadata. Its denied certificates are listed, but never reset.
 	image *fsm.Image
 }
 
-// findGrants returns the current grants that existed at an earlier moment, or all if the moment is empty. It compares
-// two images, because a list of events can have gaps.
-func (f *finder) findGrants(cmd *cobra.Command, before moment) (g grants, err error) {
+// findGrants returns the current grants that existed at an earlier moment, or all if the moment is empty.
+func (f *finder) findGrants(cmd *cobra.Command, before moment) (grants, error) {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
 	now, err := f.imageAt(ctx, "")
@@ -87,104 +84,44 @@ func (f *finder) findGrants(cmd *cobra.Command, before moment) (g grants, err er
 		then, err = f.imageAt(ctx, string(before))
 	}
 	if err != nil {
-		return g, err
+		return grants{}, err
 	}
-	g.image = now
-	for a := range now.ACLs() {
-		if _, ok := then.ACL(a.ID); ok {
-			g.acls = append(g.acls, a)
-		}
-	}
-	for c := range now.ScramCredentials() {
-		if old, ok := then.ScramCredential(c.ScramID); ok && old == c {
-			g.credentials = append(g.credentials, c)
-		}
-	}
-	for t := range now.Tokens() {
-		if _, ok := then.Token(t.ID); ok {
-			g.tokens = append(g.tokens, t)
-		}
-	}
-	return g, nil
-}
-
-// reviewedGrant is one row in the output of review.
-type reviewedGrant struct {
-	Kind          string `json:"kind"`
-	Item          string `json:"item"`
-	Created       string `json:"created"`
-	Principal     string `json:"principal"`
-	ClientAddress string `json:"client_address"`
+	return grants{inspect.GrantsOf(now, then), now}, nil
 }
 
 func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	history, err := f.events(ctx, &quorumv1.HistoryRequest{Security: true})
+	origins, err := readCluster(f, func(c *inspect.Cluster) (r inspect.Result[inspect.Origins], err error) {
+		r.Value, err = c.ReadOrigins(ctx, inspect.Origins{})
+		return r, err
+	})
 	if err != nil {
 		cmd.PrintErrln("warning: the origins are unknown:", err)
 	}
-	origins := findOrigins(history)
-	list := []reviewedGrant{}
+	list := g.Review(origins)
 	table := output.Rows{Head: []string{"kind", "item", "created"}, Below: []string{"created"}}
-	add := func(kind, subject string, item fmt.Stringer) {
-		r := reviewedGrant{Kind: kind, Item: item.String(), Created: "unknown"}
+	for _, r := range list {
 		origin := r.Created
-		if e := origins[[2]string{kind, subject}]; e != nil {
-			r.Created, r.Principal, r.ClientAddress = inspect.TimeText(e.GetTimeMs()), e.GetCause().GetPrincipal(), e.GetCause().GetClientAddress()
+		if r.Offset > 0 {
 			origin = fmt.Sprintf("%s by %s from %s", r.Created, cmp.Or(r.Principal, "-"), cmp.Or(r.ClientAddress, "-"))
 		}
-		list = append(list, r)
 		table.Add(r.Kind, r.Item, origin)
 	}
-	for _, c := range g.credentials {
-		add("credential", c.ScramID.String(), c.ScramID)
-	}
-	for _, t := range g.tokens {
-		add("token", t.ID, t)
-	}
-	for _, a := range g.acls {
-		add("acl", a.ID.String(), a)
-	}
-	for d := range g.image.Denials() {
-		add("denial", d.Name, d)
-	}
 	return output.Print(cmd.OutOrStdout(), f.format, list, table)
-}
-
-// findOrigins maps the kind and subject of each grant to the event that created it. It omits a credential if changes
-// after that event are missing, because one of them may have replaced the password.
-func findOrigins(history inspect.Events) map[[2]string]*quorumv1.HistoryEvent {
-	completeFrom := int64(0)
-	for _, gap := range history.Gaps {
-		completeFrom = max(completeFrom, gap.GetNext())
-	}
-	origins := make(map[[2]string]*quorumv1.HistoryEvent)
-	for _, e := range slices.Backward(history.List) {
-		for _, c := range e.GetChanges() {
-			key := [2]string{c.GetKind(), c.GetSubject()}
-			if c.GetBefore() == "" && origins[key] == nil && (c.GetKind() != "credential" || e.GetMetadataOffset() >= completeFrom) {
-				origins[key] = e
-			}
-		}
-		if e.GetChangesLeftOut() > 0 {
-			completeFrom = max(completeFrom, e.GetMetadataOffset())
-		}
-	}
-	return origins
 }
 
 // remove deletes the grants. ACLs go last, so that deny ACLs still apply while the old users can log in.
 func (g grants) remove(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 	var deletions []*controllerv1.AlterScramCredentialsRequest
-	for _, credential := range g.credentials {
+	for _, credential := range g.Credentials {
 		deletions = append(deletions, &controllerv1.AlterScramCredentialsRequest{Deletions: []*controllerv1.ScramDeletion{{Name: credential.User, Mechanism: int32(credential.Mechanism)}}})
 	}
 	out, err := alterScram(ctx, c, deletions, dryRun)
 	if err != nil {
 		return out, err
 	}
-	for _, t := range g.tokens {
+	for _, t := range g.Tokens {
 		result := itemOutcome{Item: "token " + t.ID, Done: true}
 		req := &controllerv1.ExpireDelegationTokenRequest{Context: requestContext("ExpireDelegationToken"), TokenId: t.ID, ExpiryPeriodMs: -1, ValidateOnly: dryRun}
 		if _, err := c.ExpireDelegationToken(ctx, req); err != nil {
@@ -192,7 +129,7 @@ func (g grants) remove(ctx context.Context, c *client.Client, dryRun bool) (outc
 		}
 		out.items = append(out.items, result)
 	}
-	for acls := range slices.Chunk(g.acls, resetBatch) {
+	for acls := range slices.Chunk(g.ACLs, resetBatch) {
 		var filters []*controllerv1.AclFilter
 		for _, a := range acls {
 			filters = append(filters, &controllerv1.AclFilter{
