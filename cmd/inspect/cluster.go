@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -64,12 +65,16 @@ type Cluster struct {
 	// quorum is nil if quorumErr says why the quorum cannot be used.
 	quorum    *client.Client
 	quorumErr error
+	// findServers is set by [Cluster.As] and [Unusable], and returns the bootstrap servers.
+	findServers func(context.Context) ([]string, error)
+	known       atomic.Pointer[knownBrokers]
 
 	// mu guards the following, and the setting of the cluster id.
 	mu sync.Mutex
 	// kafka is nil until the first call to a broker. servers are its bootstrap servers.
 	kafka   *kgo.Client
 	servers []string
+	closed  bool
 }
 
 // New returns a Cluster. It connects on first use.
@@ -81,13 +86,17 @@ func New(cfg Config) *Cluster {
 	return c
 }
 
-// Close closes the connections. No call may be running or follow.
+// Close closes the connections. Calls that are running or follow fail.
 func (c *Cluster) Close() {
 	if c.quorum != nil {
 		c.quorum.Close()
 	}
-	if c.kafka != nil {
-		c.kafka.Close()
+	c.mu.Lock()
+	kafka := c.kafka
+	c.closed = true
+	c.mu.Unlock()
+	if kafka != nil {
+		kafka.Close()
 	}
 }
 
@@ -118,6 +127,9 @@ func (c *Cluster) identify(ctx context.Context) error {
 func (c *Cluster) kafkaClient(servers []string) (_ *kgo.Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.closed {
+		return nil, kgo.ErrClientClosed
+	}
 	if c.kafka == nil {
 		c.kafka, err = c.cfg.DialBrokers(servers)
 	} else if !slices.Equal(servers, c.servers) {
@@ -132,6 +144,10 @@ func (c *Cluster) kafkaClient(servers []string) (_ *kgo.Client, err error) {
 // bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials. If img is
 // nil, it reads the metadata.
 func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers Result[[]string], err error) {
+	if c.findServers != nil {
+		servers.Value, err = c.findServers(ctx)
+		return servers, err
+	}
 	if len(c.cfg.Brokers) > 0 {
 		return Result[[]string]{Value: c.cfg.Brokers}, nil
 	}

@@ -42,10 +42,18 @@ type Certificate struct {
 	Listener string `json:"listener"`
 	// Expires is when the certificate or a CA above it expires.
 	Expires time.Time `json:"expires"`
-	// State is "valid", "expires soon", "expired" or "reload failed".
+	// State is one of the constants below.
 	State       string `json:"state"`
 	ReloadError string `json:"reload_error,omitempty"`
 }
+
+// The states of a [Certificate].
+const (
+	CertificateValid       = "valid"
+	CertificateExpiresSoon = "expires soon"
+	CertificateExpired     = "expired"
+	CertificateNotReloaded = "reload failed"
+)
 
 // Protection reads the security settings that the nodes report. img is the current metadata. It needs Describe on the cluster.
 func (c *Cluster) Protection(ctx context.Context, img *fsm.Image) (Protection, error) {
@@ -109,13 +117,13 @@ func (p *Protection) addCertificate(c Certificate, expiresMs int64, now time.Tim
 	case expiresMs <= 0:
 		return
 	case c.Expires.Before(now):
-		c.State = "expired"
+		c.State = CertificateExpired
 	case c.ReloadError != "":
-		c.State = "reload failed"
+		c.State = CertificateNotReloaded
 	case c.Expires.Sub(now) < tlsfiles.ExpiryWarning:
-		c.State = "expires soon"
+		c.State = CertificateExpiresSoon
 	default:
-		c.State = "valid"
+		c.State = CertificateValid
 	}
 	p.Certificates = append(p.Certificates, c)
 }

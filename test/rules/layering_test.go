@@ -91,6 +91,7 @@ var layers = []string{
 	"cmd/inspect",
 	"cmd/inspect/records",
 	"cmd/pipe",
+	"cmd/console/login",
 	"cmd/daemon",
 	"cmd/daemon/quorumcmd",
 	"cmd/daemon/brokercmd",
