@@ -26,7 +26,9 @@ type fold struct {
 	img             *Image
 	controllerEpoch int64
 	claimAllowed    bool
-	edits           map[UUID]*topicEdit
+	// public is set by FoldPublic, which skips the private records.
+	public bool
+	edits  map[UUID]*topicEdit
 	// order lists the keys of edits. Map order would let nodes report different errors for the same entry.
 	order []UUID
 	// last caches the latest edit, because consecutive records usually concern the same topic.
@@ -94,8 +96,10 @@ func (f *fold) batches(batches []*metadatav1.Batch) error {
 func (f *fold) batch(b *metadatav1.Batch) error {
 	f.touched = batchTouched{}
 	for i, r := range b.GetRecords() {
-		if err := f.record(r); err != nil {
-			return fmt.Errorf("record %d at metadata offset %d: %w", i, f.img.nextOffset, err)
+		if !f.public || blankRecord(r) == nil {
+			if err := f.record(r); err != nil {
+				return fmt.Errorf("record %d at metadata offset %d: %w", i, f.img.nextOffset, err)
+			}
 		}
 		f.img.nextOffset++
 	}

@@ -143,7 +143,7 @@ func (f *fold) partition(r *metadatav1.Partition) error {
 	if r.GetPartitionId() != e.after.count || e.after.count == math.MaxInt32 {
 		return violation(0, object.String(), "out of order, want partition %d next", e.after.count)
 	}
-	p, err := partitionFromRecord(r)
+	p, err := PartitionFromRecord(r)
 	if err != nil {
 		return violation(0, object.String(), "%v", err)
 	}

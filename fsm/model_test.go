@@ -31,7 +31,7 @@ func (m *model) fold(r record) {
 	case *metadatav1.Record_RemoveTopic:
 		m.remove(UUID(k.RemoveTopic.GetTopicId()))
 	case *metadatav1.Record_Partition:
-		p, _ := partitionFromRecord(k.Partition)
+		p, _ := PartitionFromRecord(k.Partition)
 		m.partitions[PartitionID{UUID(k.Partition.GetTopicId()), k.Partition.GetPartitionId()}] = p
 	case *metadatav1.Record_PartitionChange:
 		m.change(k.PartitionChange)

@@ -87,7 +87,8 @@ func (p *Partition) Record(id PartitionID) *metadatav1.Partition {
 	}
 }
 
-func partitionFromRecord(r *metadatav1.Partition) (Partition, error) {
+// PartitionFromRecord is the reverse of [Partition.Record].
+func PartitionFromRecord(r *metadatav1.Partition) (Partition, error) {
 	directories, err := uuidList("directory", r.GetDirectories())
 	if err != nil {
 		return Partition{}, err

@@ -93,7 +93,7 @@ func partitionObjectFrom(r *metadatav1.Partition) (o snapshotObject, err error) 
 		return o, err
 	}
 	o.id.Partition = r.GetPartitionId()
-	p, err := partitionFromRecord(r)
+	p, err := PartitionFromRecord(r)
 	o.partition = &p
 	return o, err
 }

@@ -183,7 +183,7 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 		LogAppendTime:         timestamps.Value == "LogAppendTime",
 		TimestampAfterMax:     milliseconds(number(MessageTimestampAfterMaxMs)),
 		TimestampBeforeMax:    milliseconds(number(MessageTimestampBeforeMaxMs)),
-		MinInSyncReplicas:     int32(number(MinInSyncReplicas)), //nolint:gosec // the schema bounds it
+		MinInSyncReplicas:     MinInSync(img, static, topic),
 		FlushMessages:         number(FlushMessages),
 		FlushInterval:         milliseconds(number(FlushMs)),
 		RetentionBytes:        number(RetentionBytes),
@@ -221,6 +221,11 @@ func getDouble(img *fsm.Image, static Static, topic, name string) float64 {
 		n, _ = strconv.ParseFloat(v.Key.Default, 64)
 	}
 	return n
+}
+
+// MinInSync returns the effective value of min.insync.replicas.
+func MinInSync(img *fsm.Image, static Static, topic string) int32 {
+	return int32(getInt(img, static, topic, MinInSyncReplicas)) //nolint:gosec // the schema bounds it
 }
 
 // UncleanLeaderElection returns the effective value of unclean.leader.election.enable.
