@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -42,6 +44,9 @@ type FollowConfig struct {
 	Beat func(*controllerv1.Beat)
 	// StopOnDenial makes Follow return a denial. A broker retries instead, because an operator may grant the right.
 	StopOnDenial bool
+	// Public asks for the metadata without its secrets, for [fsm.FoldPublic]. That needs only Describe on the cluster.
+	// Follow then returns ErrOlderNode if the source cannot send it.
+	Public bool
 }
 
 // Follow streams the metadata to the callbacks until ctx is done, and returns the context's error. It returns an *Error
@@ -132,6 +137,9 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 			f.retryAfter[addr] = time.Now().Add(sourceRetryDelay)
 		}
 	}
+	if f.cfg.Public && status.Code(err) == codes.Unimplemented {
+		return healthError(addr, err)
+	}
 	var e *Error
 	if !errors.As(err, &e) {
 		return nil
@@ -165,11 +173,7 @@ func (f *followState) follow(ctx context.Context, addr string) error {
 	if err != nil {
 		return causeOr(ctx, err)
 	}
-	defer func() {
-		if s.snapshot != nil {
-			s.snapshot.abort()
-		}
-	}()
+	defer s.abortSnapshot()
 	for {
 		msg, err := s.recv(ctx, stream)
 		if err == nil {
@@ -195,7 +199,7 @@ func (f *followState) open(ctx context.Context, addr string) (grpc.ServerStreami
 			req.ControllerEpoch, req.LastBatchTimeMs = img.ControllerEpoch(), img.LastBatchTimeMs()
 		}
 	}
-	stream, err := controllerv1.NewMetadataServiceClient(conn).Follow(ctx, req)
+	stream, err := openFollow(ctx, controllerv1.NewMetadataServiceClient(conn), req, f.cfg.Public)
 	if err != nil {
 		return nil, refusalOr(err)
 	}

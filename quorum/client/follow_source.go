@@ -82,6 +82,13 @@ func (s *source) beginSnapshot(begin *controllerv1.SnapshotBegin) error {
 	return err
 }
 
+// abortSnapshot stops the decoder if a snapshot is being received.
+func (s *source) abortSnapshot() {
+	if s.snapshot != nil {
+		s.snapshot.abort()
+	}
+}
+
 func (s *source) endSnapshot() error {
 	a := s.snapshot
 	if a == nil {

@@ -89,6 +89,11 @@ func eventOf(before, after *fsm.Image, d *fsm.Delta, b *metadatav1.Batch, f Filt
 	return event
 }
 
+// Changes describes all parts of d.
+func Changes(d *fsm.Delta, before, after *fsm.Image) []*quorumv1.HistoryChange {
+	return changesOf(d, before, after, Filter{Partition: -1})
+}
+
 // changesOf describes the parts of d that match f.
 func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.HistoryChange {
 	if f.Security {
@@ -181,7 +186,7 @@ func topicChanges(t fsm.TopicDelta, f Filter) []*quorumv1.HistoryChange {
 		if f.Topic != "" && f.Partition >= 0 && p.Partition != f.Partition || len(f.Brokers) > 0 && !concerns(p, f.Brokers) {
 			continue
 		}
-		list = append(list, partitionChange(t.Name, p))
+		list = append(list, PartitionChange(t.Name, p))
 	}
 	return list
 }
@@ -216,7 +221,8 @@ func concerns(p fsm.PartitionDelta, brokers []int32) bool {
 	return false
 }
 
-func partitionChange(topic string, p fsm.PartitionDelta) *quorumv1.HistoryChange {
+// PartitionChange describes the change of one partition.
+func PartitionChange(topic string, p fsm.PartitionDelta) *quorumv1.HistoryChange {
 	c := &quorumv1.HistoryChange{Kind: "partition", Subject: fmt.Sprintf("%s-%d", topic, p.Partition)}
 	if p.Old != nil {
 		c.Before = p.Old.String()

@@ -23,9 +23,9 @@ func securityChanges(d *fsm.SecurityDelta, before, after *fsm.Image) []*quorumv1
 	}
 	for _, id := range d.ScramCredentials {
 		if c, ok := after.ScramCredential(id); ok {
-			add("credential", id.String(), "", c.String(), fmt.Sprintf("credential set: %s", c))
+			list = append(list, CredentialSet(c))
 		} else {
-			add("credential", id.String(), id.String(), "", fmt.Sprintf("credential removed: %s", id))
+			list = append(list, CredentialRemoved(id))
 		}
 	}
 	for _, id := range d.Tokens {
@@ -50,4 +50,14 @@ func securityChanges(d *fsm.SecurityDelta, before, after *fsm.Image) []*quorumv1
 		}
 	}
 	return list
+}
+
+// CredentialSet describes a new or changed SCRAM credential, without its secrets.
+func CredentialSet(c fsm.ScramCredential) *quorumv1.HistoryChange {
+	return &quorumv1.HistoryChange{Kind: "credential", Subject: c.ScramID.String(), After: c.String(), Text: "credential set: " + c.String()}
+}
+
+// CredentialRemoved describes the removal of a SCRAM credential.
+func CredentialRemoved(id fsm.ScramID) *quorumv1.HistoryChange {
+	return &quorumv1.HistoryChange{Kind: "credential", Subject: id.String(), Before: id.String(), Text: "credential removed: " + id.String()}
 }

@@ -53,6 +53,9 @@ var accessRules = map[string]accessRule{
 	quorumv1.QuorumService_SaveSnapshot_FullMethodName: {roles: controllers},
 	quorumv1.HistoryService_Entries_FullMethodName:     {roles: controllers},
 
+	controllerv1.MetadataService_FollowPublic_FullMethodName: {acl: describeCluster},
+	quorumv1.HistoryService_ReplayPublic_FullMethodName:      {acl: describeCluster},
+
 	// An empty node has no ACLs. The active controller makes these calls to add a voter, and a container to run init.
 	quorumv1.QuorumService_Prepare_FullMethodName:       {roles: controllers},
 	quorumv1.QuorumService_Commit_FullMethodName:        {roles: controllers},

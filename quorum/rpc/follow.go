@@ -30,28 +30,36 @@ type metadataService struct {
 	Deps
 	// slots limits the number of followers. historyReaders limits how many of them are served from the history.
 	slots, historyReaders chan struct{}
+	// forPublic serves FollowPublic. It has its own limits, so that users with few rights cannot block brokers.
+	forPublic *metadataService
+	// public is set in forPublic.
+	public bool
 }
 
 // Follow streams the metadata from the follower's position onward.
 func (s *metadataService) Follow(req *controllerv1.FollowRequest, stream grpc.ServerStreamingServer[controllerv1.FollowResponse]) error {
+	return s.follow(stream.Context(), req, stream.Send)
+}
+
+func (s *metadataService) follow(ctx context.Context, req *controllerv1.FollowRequest, send func(*controllerv1.FollowResponse) error) error {
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	default:
-		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "this node has reached its limit of %d metadata streams; use another quorum node", maxFollowers)
+		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "this node has reached its limit of %d metadata streams; use another quorum node", cap(s.slots))
 	}
 	at, err := positionOf(req)
 	if err != nil {
 		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v", err)
 	}
-	f := &follower{metadataService: s, position: at, unchecked: req, out: newSender(stream)}
+	f := &follower{metadataService: s, position: at, unchecked: req, out: newSender(send)}
 	defer f.out.close()
 	name := req.GetFollower()
 	if len(name) > maxFollowerName {
 		name = name[:maxFollowerName]
 	}
 	s.Logger.Debug("metadata stream opened", "follower", name, "lineage", at.lineage, "metadata_offset", at.next)
-	err = f.run(stream.Context())
+	err = f.run(ctx)
 	s.Logger.Debug("metadata stream closed", "follower", name, "metadata_offset", f.next, "reason", err)
 	return err
 }
@@ -208,7 +216,7 @@ func (f *follower) stream(ctx context.Context) error {
 // sendEntry sends an entry. A beat follows if one is due, or if the entry is a claim, because beats carry the address
 // of the active controller.
 func (f *follower) sendEntry(ctx context.Context, entry *controllerv1.EntryApplied) error {
-	err := f.out.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_Entry{Entry: entry}})
+	err := f.out.send(ctx, entryMessage(entry))
 	if err != nil {
 		return err
 	}
@@ -277,22 +285,18 @@ func (f *follower) waitWhileBehind(ctx context.Context) error {
 
 // sendSnapshot sends the shared snapshot. The feed retains the later entries until it is released.
 func (f *follower) sendSnapshot(ctx context.Context) error {
+	if f.public {
+		img := f.Feed.Image()
+		f.lineage, f.next = img.Lineage().ID, img.NextOffset()
+		return sendPublicSnapshot(ctx, f.out, img)
+	}
 	s, err := f.awaitSnapshot(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.Release()
 	begin := &controllerv1.SnapshotBegin{Lineage: s.Lineage.Proto(), NextMetadataOffset: s.Next, SizeBytes: s.Size()}
-	if err := f.out.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotBegin{SnapshotBegin: begin}}); err != nil {
-		return err
-	}
-	for _, chunk := range s.Chunks() {
-		piece := &controllerv1.SnapshotBytes{Data: chunk}
-		if err := f.out.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotBytes{SnapshotBytes: piece}}); err != nil {
-			return err
-		}
-	}
-	if err := f.out.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotEnd{SnapshotEnd: &controllerv1.SnapshotEnd{}}}); err != nil {
+	if err := f.out.sendSnapshot(ctx, begin, s.Chunks()); err != nil {
 		return err
 	}
 	f.lineage, f.next = s.Lineage, s.Next

@@ -43,13 +43,15 @@ type HistoryDeps struct {
 type HistoryService struct {
 	quorumv1.UnimplementedHistoryServiceServer
 	deps HistoryDeps
-	// readers and senders are separate semaphores, so that operators' queries cannot starve backfill.
-	readers, senders chan struct{}
+	// These are separate semaphores, so that operators' queries cannot starve backfill, and consoles neither of them.
+	readers, senders, replays chan struct{}
 }
 
 // NewHistoryService returns the service for one node.
 func NewHistoryService(deps HistoryDeps) *HistoryService {
-	return &HistoryService{deps: deps, readers: make(chan struct{}, historyReadersMax), senders: make(chan struct{}, historySendersMax)}
+	return &HistoryService{
+		deps: deps, readers: make(chan struct{}, historyReadersMax), senders: make(chan struct{}, historySendersMax), replays: make(chan struct{}, historyReadersMax),
+	}
 }
 
 // History streams the newest events that match the request.

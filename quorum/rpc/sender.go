@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -21,11 +20,11 @@ type sender struct {
 	sent chan error
 }
 
-func newSender(stream grpc.ServerStreamingServer[controllerv1.FollowResponse]) *sender {
+func newSender(send func(*controllerv1.FollowResponse) error) *sender {
 	s := &sender{messages: make(chan *controllerv1.FollowResponse), sent: make(chan error, 1)}
 	go func() {
 		for m := range s.messages {
-			s.sent <- stream.Send(m)
+			s.sent <- send(m)
 		}
 	}()
 	return s
@@ -45,6 +44,20 @@ func (s *sender) send(ctx context.Context, m *controllerv1.FollowResponse) error
 	case <-timer.C:
 		return status.Errorf(codes.ResourceExhausted, "the follower did not read for %s", sendDeadline)
 	}
+}
+
+// sendSnapshot sends the messages of one snapshot.
+func (s *sender) sendSnapshot(ctx context.Context, begin *controllerv1.SnapshotBegin, chunks [][]byte) error {
+	if err := s.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotBegin{SnapshotBegin: begin}}); err != nil {
+		return err
+	}
+	for _, chunk := range chunks {
+		piece := &controllerv1.SnapshotBytes{Data: chunk}
+		if err := s.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotBytes{SnapshotBytes: piece}}); err != nil {
+			return err
+		}
+	}
+	return s.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_SnapshotEnd{SnapshotEnd: &controllerv1.SnapshotEnd{}}})
 }
 
 // close stops the goroutine after its current send.

@@ -99,7 +99,9 @@ func RegisterServices(s grpc.ServiceRegistrar, d Deps) {
 	})
 	controllerv1.RegisterAdminServiceServer(s, &adminService{Deps: d})
 	controllerv1.RegisterSecurityServiceServer(s, &securityService{Deps: d})
-	controllerv1.RegisterMetadataServiceServer(s, &metadataService{Deps: d, slots: make(chan struct{}, maxFollowers), historyReaders: make(chan struct{}, maxHistoryReaders)})
+	controllerv1.RegisterMetadataServiceServer(s, &metadataService{
+		Deps: d, slots: make(chan struct{}, maxFollowers), historyReaders: make(chan struct{}, maxHistoryReaders), forPublic: newPublicService(d),
+	})
 }
 
 // ServerOptions returns the limits and interceptors for every gRPC server of a quorum node. While image returns nil,

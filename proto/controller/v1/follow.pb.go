@@ -22,6 +22,98 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// FollowPublicRequest opens a stream of the public metadata.
+type FollowPublicRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// position of the follower. The node does not check whether its log has diverged.
+	Position      *FollowRequest `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowPublicRequest) Reset() {
+	*x = FollowPublicRequest{}
+	mi := &file_controller_v1_follow_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowPublicRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowPublicRequest) ProtoMessage() {}
+
+func (x *FollowPublicRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_follow_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowPublicRequest.ProtoReflect.Descriptor instead.
+func (*FollowPublicRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *FollowPublicRequest) GetPosition() *FollowRequest {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+// FollowPublicResponse is one message of the stream.
+type FollowPublicResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// part is as in Follow. In an entry, the private records are blank, but keep their metadata offsets.
+	Part          *FollowResponse `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowPublicResponse) Reset() {
+	*x = FollowPublicResponse{}
+	mi := &file_controller_v1_follow_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowPublicResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowPublicResponse) ProtoMessage() {}
+
+func (x *FollowPublicResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_follow_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowPublicResponse.ProtoReflect.Descriptor instead.
+func (*FollowPublicResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *FollowPublicResponse) GetPart() *FollowResponse {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
 // FollowRequest gives the follower's position in the log.
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -42,7 +134,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_controller_v1_follow_proto_msgTypes[0]
+	mi := &file_controller_v1_follow_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -54,7 +146,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_follow_proto_msgTypes[0]
+	mi := &file_controller_v1_follow_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -67,7 +159,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_follow_proto_rawDescGZIP(), []int{0}
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *FollowRequest) GetLineage() *v1.LineageID {
@@ -122,7 +214,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_controller_v1_follow_proto_msgTypes[1]
+	mi := &file_controller_v1_follow_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -134,7 +226,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_follow_proto_msgTypes[1]
+	mi := &file_controller_v1_follow_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -147,7 +239,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_follow_proto_rawDescGZIP(), []int{1}
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *FollowResponse) GetKind() isFollowResponse_Kind {
@@ -256,7 +348,7 @@ type SnapshotBegin struct {
 
 func (x *SnapshotBegin) Reset() {
 	*x = SnapshotBegin{}
-	mi := &file_controller_v1_follow_proto_msgTypes[2]
+	mi := &file_controller_v1_follow_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -268,7 +360,7 @@ func (x *SnapshotBegin) String() string {
 func (*SnapshotBegin) ProtoMessage() {}
 
 func (x *SnapshotBegin) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_follow_proto_msgTypes[2]
+	mi := &file_controller_v1_follow_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -281,7 +373,7 @@ func (x *SnapshotBegin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBegin.ProtoReflect.Descriptor instead.
 func (*SnapshotBegin) Descriptor() ([]byte, []int) {
-	return file_controller_v1_follow_proto_rawDescGZIP(), []int{2}
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SnapshotBegin) GetLineage() *v1.LineageID {
@@ -316,7 +408,7 @@ type SnapshotBytes struct {
 
 func (x *SnapshotBytes) Reset() {
 	*x = SnapshotBytes{}
-	mi := &file_controller_v1_follow_proto_msgTypes[3]
+	mi := &file_controller_v1_follow_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -328,7 +420,7 @@ func (x *SnapshotBytes) String() string {
 func (*SnapshotBytes) ProtoMessage() {}
 
 func (x *SnapshotBytes) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_follow_proto_msgTypes[3]
+	mi := &file_controller_v1_follow_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -341,7 +433,7 @@ func (x *SnapshotBytes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBytes.ProtoReflect.Descriptor instead.
 func (*SnapshotBytes) Descriptor() ([]byte, []int) {
-	return file_controller_v1_follow_proto_rawDescGZIP(), []int{3}
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SnapshotBytes) GetData() []byte {
@@ -360,7 +452,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_controller_v1_follow_proto_msgTypes[4]
+	mi := &file_controller_v1_follow_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +464,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_follow_proto_msgTypes[4]
+	mi := &file_controller_v1_follow_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +477,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_controller_v1_follow_proto_rawDescGZIP(), []int{4}
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{6}
 }
 
 // EntryApplied is an applied entry with its position in the log.
@@ -403,7 +495,7 @@ type EntryApplied struct {
 
 func (x *EntryApplied) Reset() {
 	*x = EntryApplied{}
-	mi := &file_controller_v1_follow_proto_msgTypes[5]
+	mi := &file_controller_v1_follow_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -415,7 +507,7 @@ func (x *EntryApplied) String() string {
 func (*EntryApplied) ProtoMessage() {}
 
 func (x *EntryApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_follow_proto_msgTypes[5]
+	mi := &file_controller_v1_follow_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -428,7 +520,7 @@ func (x *EntryApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryApplied.ProtoReflect.Descriptor instead.
 func (*EntryApplied) Descriptor() ([]byte, []int) {
-	return file_controller_v1_follow_proto_rawDescGZIP(), []int{5}
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *EntryApplied) GetFirstMetadataOffset() int64 {
@@ -476,7 +568,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_controller_v1_follow_proto_msgTypes[6]
+	mi := &file_controller_v1_follow_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +580,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_follow_proto_msgTypes[6]
+	mi := &file_controller_v1_follow_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +593,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_controller_v1_follow_proto_rawDescGZIP(), []int{6}
+	return file_controller_v1_follow_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Beat) GetNextMetadataOffset() int64 {
@@ -557,7 +649,11 @@ var File_controller_v1_follow_proto protoreflect.FileDescriptor
 
 const file_controller_v1_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1acontroller/v1/follow.proto\x12\rcontroller.v1\x1a\x18metadata/v1/record.proto\"\xe7\x01\n" +
+	"\x1acontroller/v1/follow.proto\x12\rcontroller.v1\x1a\x18metadata/v1/record.proto\"O\n" +
+	"\x13FollowPublicRequest\x128\n" +
+	"\bposition\x18\x01 \x01(\v2\x1c.controller.v1.FollowRequestR\bposition\"I\n" +
+	"\x14FollowPublicResponse\x121\n" +
+	"\x04part\x18\x01 \x01(\v2\x1d.controller.v1.FollowResponseR\x04part\"\xe7\x01\n" +
 	"\rFollowRequest\x120\n" +
 	"\alineage\x18\x01 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x120\n" +
 	"\x14next_metadata_offset\x18\x02 \x01(\x03R\x12nextMetadataOffset\x12\x1a\n" +
@@ -590,9 +686,10 @@ const file_controller_v1_follow_proto_rawDesc = "" +
 	"\x06behind\x18\x04 \x01(\bR\x06behind\x12+\n" +
 	"\x11active_controller\x18\x05 \x01(\tR\x10activeController\x120\n" +
 	"\alineage\x18\x06 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12,\n" +
-	"\x12leader_verified_ms\x18\a \x01(\x03R\x10leaderVerifiedMs2Z\n" +
+	"\x12leader_verified_ms\x18\a \x01(\x03R\x10leaderVerifiedMs2\xb5\x01\n" +
 	"\x0fMetadataService\x12G\n" +
-	"\x06Follow\x12\x1c.controller.v1.FollowRequest\x1a\x1d.controller.v1.FollowResponse0\x01B;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
+	"\x06Follow\x12\x1c.controller.v1.FollowRequest\x1a\x1d.controller.v1.FollowResponse0\x01\x12Y\n" +
+	"\fFollowPublic\x12\".controller.v1.FollowPublicRequest\x1a#.controller.v1.FollowPublicResponse0\x01B;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
 
 var (
 	file_controller_v1_follow_proto_rawDescOnce sync.Once
@@ -606,33 +703,39 @@ func file_controller_v1_follow_proto_rawDescGZIP() []byte {
 	return file_controller_v1_follow_proto_rawDescData
 }
 
-var file_controller_v1_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_controller_v1_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_controller_v1_follow_proto_goTypes = []any{
-	(*FollowRequest)(nil),  // 0: controller.v1.FollowRequest
-	(*FollowResponse)(nil), // 1: controller.v1.FollowResponse
-	(*SnapshotBegin)(nil),  // 2: controller.v1.SnapshotBegin
-	(*SnapshotBytes)(nil),  // 3: controller.v1.SnapshotBytes
-	(*SnapshotEnd)(nil),    // 4: controller.v1.SnapshotEnd
-	(*EntryApplied)(nil),   // 5: controller.v1.EntryApplied
-	(*Beat)(nil),           // 6: controller.v1.Beat
-	(*v1.LineageID)(nil),   // 7: metadata.v1.LineageID
+	(*FollowPublicRequest)(nil),  // 0: controller.v1.FollowPublicRequest
+	(*FollowPublicResponse)(nil), // 1: controller.v1.FollowPublicResponse
+	(*FollowRequest)(nil),        // 2: controller.v1.FollowRequest
+	(*FollowResponse)(nil),       // 3: controller.v1.FollowResponse
+	(*SnapshotBegin)(nil),        // 4: controller.v1.SnapshotBegin
+	(*SnapshotBytes)(nil),        // 5: controller.v1.SnapshotBytes
+	(*SnapshotEnd)(nil),          // 6: controller.v1.SnapshotEnd
+	(*EntryApplied)(nil),         // 7: controller.v1.EntryApplied
+	(*Beat)(nil),                 // 8: controller.v1.Beat
+	(*v1.LineageID)(nil),         // 9: metadata.v1.LineageID
 }
 var file_controller_v1_follow_proto_depIdxs = []int32{
-	7, // 0: controller.v1.FollowRequest.lineage:type_name -> metadata.v1.LineageID
-	2, // 1: controller.v1.FollowResponse.snapshot_begin:type_name -> controller.v1.SnapshotBegin
-	3, // 2: controller.v1.FollowResponse.snapshot_bytes:type_name -> controller.v1.SnapshotBytes
-	4, // 3: controller.v1.FollowResponse.snapshot_end:type_name -> controller.v1.SnapshotEnd
-	5, // 4: controller.v1.FollowResponse.entry:type_name -> controller.v1.EntryApplied
-	6, // 5: controller.v1.FollowResponse.beat:type_name -> controller.v1.Beat
-	7, // 6: controller.v1.SnapshotBegin.lineage:type_name -> metadata.v1.LineageID
-	7, // 7: controller.v1.Beat.lineage:type_name -> metadata.v1.LineageID
-	0, // 8: controller.v1.MetadataService.Follow:input_type -> controller.v1.FollowRequest
-	1, // 9: controller.v1.MetadataService.Follow:output_type -> controller.v1.FollowResponse
-	9, // [9:10] is the sub-list for method output_type
-	8, // [8:9] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	2,  // 0: controller.v1.FollowPublicRequest.position:type_name -> controller.v1.FollowRequest
+	3,  // 1: controller.v1.FollowPublicResponse.part:type_name -> controller.v1.FollowResponse
+	9,  // 2: controller.v1.FollowRequest.lineage:type_name -> metadata.v1.LineageID
+	4,  // 3: controller.v1.FollowResponse.snapshot_begin:type_name -> controller.v1.SnapshotBegin
+	5,  // 4: controller.v1.FollowResponse.snapshot_bytes:type_name -> controller.v1.SnapshotBytes
+	6,  // 5: controller.v1.FollowResponse.snapshot_end:type_name -> controller.v1.SnapshotEnd
+	7,  // 6: controller.v1.FollowResponse.entry:type_name -> controller.v1.EntryApplied
+	8,  // 7: controller.v1.FollowResponse.beat:type_name -> controller.v1.Beat
+	9,  // 8: controller.v1.SnapshotBegin.lineage:type_name -> metadata.v1.LineageID
+	9,  // 9: controller.v1.Beat.lineage:type_name -> metadata.v1.LineageID
+	2,  // 10: controller.v1.MetadataService.Follow:input_type -> controller.v1.FollowRequest
+	0,  // 11: controller.v1.MetadataService.FollowPublic:input_type -> controller.v1.FollowPublicRequest
+	3,  // 12: controller.v1.MetadataService.Follow:output_type -> controller.v1.FollowResponse
+	1,  // 13: controller.v1.MetadataService.FollowPublic:output_type -> controller.v1.FollowPublicResponse
+	12, // [12:14] is the sub-list for method output_type
+	10, // [10:12] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_follow_proto_init() }
@@ -640,7 +743,7 @@ func file_controller_v1_follow_proto_init() {
 	if File_controller_v1_follow_proto != nil {
 		return
 	}
-	file_controller_v1_follow_proto_msgTypes[1].OneofWrappers = []any{
+	file_controller_v1_follow_proto_msgTypes[3].OneofWrappers = []any{
 		(*FollowResponse_SnapshotBegin)(nil),
 		(*FollowResponse_SnapshotBytes)(nil),
 		(*FollowResponse_SnapshotEnd)(nil),
@@ -653,7 +756,7 @@ func file_controller_v1_follow_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_controller_v1_follow_proto_rawDesc), len(file_controller_v1_follow_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,7 +19,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	MetadataService_Follow_FullMethodName = "/controller.v1.MetadataService/Follow"
+	MetadataService_Follow_FullMethodName       = "/controller.v1.MetadataService/Follow"
+	MetadataService_FollowPublic_FullMethodName = "/controller.v1.MetadataService/FollowPublic"
 )
 
 // MetadataServiceClient is the client API for MetadataService service.
@@ -31,6 +32,9 @@ type MetadataServiceClient interface {
 	// Follow sends a snapshot if necessary, and then every applied entry and periodic beats, until the caller
 	// cancels.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
+	// FollowPublic is Follow without credentials, tokens, quotas and stored responses. It needs only Describe on the
+	// cluster. Older nodes return UNIMPLEMENTED.
+	FollowPublic(ctx context.Context, in *FollowPublicRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowPublicResponse], error)
 }
 
 type metadataServiceClient struct {
@@ -60,6 +64,25 @@ func (c *metadataServiceClient) Follow(ctx context.Context, in *FollowRequest, o
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type MetadataService_FollowClient = grpc.ServerStreamingClient[FollowResponse]
 
+func (c *metadataServiceClient) FollowPublic(ctx context.Context, in *FollowPublicRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowPublicResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &MetadataService_ServiceDesc.Streams[1], MetadataService_FollowPublic_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FollowPublicRequest, FollowPublicResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type MetadataService_FollowPublicClient = grpc.ServerStreamingClient[FollowPublicResponse]
+
 // MetadataServiceServer is the server API for MetadataService service.
 // All implementations must embed UnimplementedMetadataServiceServer
 // for forward compatibility.
@@ -69,6 +92,9 @@ type MetadataServiceServer interface {
 	// Follow sends a snapshot if necessary, and then every applied entry and periodic beats, until the caller
 	// cancels.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
+	// FollowPublic is Follow without credentials, tokens, quotas and stored responses. It needs only Describe on the
+	// cluster. Older nodes return UNIMPLEMENTED.
+	FollowPublic(*FollowPublicRequest, grpc.ServerStreamingServer[FollowPublicResponse]) error
 	mustEmbedUnimplementedMetadataServiceServer()
 }
 
@@ -81,6 +107,9 @@ type UnimplementedMetadataServiceServer struct{}
 
 func (UnimplementedMetadataServiceServer) Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error {
 	return status.Errorf(codes.Unimplemented, "method Follow not implemented")
+}
+func (UnimplementedMetadataServiceServer) FollowPublic(*FollowPublicRequest, grpc.ServerStreamingServer[FollowPublicResponse]) error {
+	return status.Errorf(codes.Unimplemented, "method FollowPublic not implemented")
 }
 func (UnimplementedMetadataServiceServer) mustEmbedUnimplementedMetadataServiceServer() {}
 func (UnimplementedMetadataServiceServer) testEmbeddedByValue()                         {}
@@ -114,6 +143,17 @@ func _MetadataService_Follow_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type MetadataService_FollowServer = grpc.ServerStreamingServer[FollowResponse]
 
+func _MetadataService_FollowPublic_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(FollowPublicRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(MetadataServiceServer).FollowPublic(m, &grpc.GenericServerStream[FollowPublicRequest, FollowPublicResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type MetadataService_FollowPublicServer = grpc.ServerStreamingServer[FollowPublicResponse]
+
 // MetadataService_ServiceDesc is the grpc.ServiceDesc for MetadataService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -125,6 +165,11 @@ var MetadataService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Follow",
 			Handler:       _MetadataService_Follow_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "FollowPublic",
+			Handler:       _MetadataService_FollowPublic_Handler,
 			ServerStreams: true,
 		},
 	},

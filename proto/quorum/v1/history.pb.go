@@ -9,6 +9,7 @@
 package quorumv1
 
 import (
+	v11 "github.com/skiffmq/skiff/proto/controller/v1"
 	v1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
@@ -818,11 +819,112 @@ func (x *EntriesResponse) GetFrame() []byte {
 	return nil
 }
 
+// ReplayPublicRequest asks for the entries that overlap a range of metadata offsets.
+type ReplayPublicRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// from is the first metadata offset. The stream starts later if the history does.
+	From int64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	// next is the exclusive end of the range.
+	Next          int64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayPublicRequest) Reset() {
+	*x = ReplayPublicRequest{}
+	mi := &file_quorum_v1_history_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayPublicRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayPublicRequest) ProtoMessage() {}
+
+func (x *ReplayPublicRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_history_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayPublicRequest.ProtoReflect.Descriptor instead.
+func (*ReplayPublicRequest) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_history_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReplayPublicRequest) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ReplayPublicRequest) GetNext() int64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+// ReplayPublicResponse is one message of the stream.
+type ReplayPublicResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// part is an entry or a part of a snapshot.
+	Part          *v11.FollowResponse `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayPublicResponse) Reset() {
+	*x = ReplayPublicResponse{}
+	mi := &file_quorum_v1_history_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayPublicResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayPublicResponse) ProtoMessage() {}
+
+func (x *ReplayPublicResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_history_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayPublicResponse.ProtoReflect.Descriptor instead.
+func (*ReplayPublicResponse) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_history_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReplayPublicResponse) GetPart() *v11.FollowResponse {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
 var File_quorum_v1_history_proto protoreflect.FileDescriptor
 
 const file_quorum_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x17quorum/v1/history.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\"V\n" +
+	"\x17quorum/v1/history.proto\x12\tquorum.v1\x1a\x1acontroller/v1/follow.proto\x1a\x18metadata/v1/record.proto\"V\n" +
 	"\x04AsOf\x12)\n" +
 	"\x0fmetadata_offset\x18\x01 \x01(\x03H\x00R\x0emetadataOffset\x12\x19\n" +
 	"\atime_ms\x18\x02 \x01(\x03H\x00R\x06timeMsB\b\n" +
@@ -887,10 +989,16 @@ const file_quorum_v1_history_proto_rawDesc = "" +
 	"\x04from\x18\x02 \x01(\x03R\x04from\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\x03R\x04next\"'\n" +
 	"\x0fEntriesResponse\x12\x14\n" +
-	"\x05frame\x18\x01 \x01(\fR\x05frame2\x98\x01\n" +
+	"\x05frame\x18\x01 \x01(\fR\x05frame\"=\n" +
+	"\x13ReplayPublicRequest\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x03R\x04from\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x03R\x04next\"I\n" +
+	"\x14ReplayPublicResponse\x121\n" +
+	"\x04part\x18\x01 \x01(\v2\x1d.controller.v1.FollowResponseR\x04part2\xeb\x01\n" +
 	"\x0eHistoryService\x12B\n" +
 	"\aHistory\x12\x19.quorum.v1.HistoryRequest\x1a\x1a.quorum.v1.HistoryResponse0\x01\x12B\n" +
-	"\aEntries\x12\x19.quorum.v1.EntriesRequest\x1a\x1a.quorum.v1.EntriesResponse0\x01B3Z1github.com/skiffmq/skiff/proto/quorum/v1;quorumv1b\x06proto3"
+	"\aEntries\x12\x19.quorum.v1.EntriesRequest\x1a\x1a.quorum.v1.EntriesResponse0\x01\x12Q\n" +
+	"\fReplayPublic\x12\x1e.quorum.v1.ReplayPublicRequest\x1a\x1f.quorum.v1.ReplayPublicResponse0\x01B3Z1github.com/skiffmq/skiff/proto/quorum/v1;quorumv1b\x06proto3"
 
 var (
 	file_quorum_v1_history_proto_rawDescOnce sync.Once
@@ -904,20 +1012,23 @@ func file_quorum_v1_history_proto_rawDescGZIP() []byte {
 	return file_quorum_v1_history_proto_rawDescData
 }
 
-var file_quorum_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_quorum_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_quorum_v1_history_proto_goTypes = []any{
-	(*AsOf)(nil),            // 0: quorum.v1.AsOf
-	(*HistoryRequest)(nil),  // 1: quorum.v1.HistoryRequest
-	(*HistoryResponse)(nil), // 2: quorum.v1.HistoryResponse
-	(*HistoryGap)(nil),      // 3: quorum.v1.HistoryGap
-	(*HistoryEnd)(nil),      // 4: quorum.v1.HistoryEnd
-	(*HistoryEvent)(nil),    // 5: quorum.v1.HistoryEvent
-	(*HistoryChange)(nil),   // 6: quorum.v1.HistoryChange
-	(*EntriesRequest)(nil),  // 7: quorum.v1.EntriesRequest
-	(*EntriesResponse)(nil), // 8: quorum.v1.EntriesResponse
-	(*v1.Cause)(nil),        // 9: metadata.v1.Cause
-	(*v1.Reason)(nil),       // 10: metadata.v1.Reason
-	(*v1.LineageID)(nil),    // 11: metadata.v1.LineageID
+	(*AsOf)(nil),                 // 0: quorum.v1.AsOf
+	(*HistoryRequest)(nil),       // 1: quorum.v1.HistoryRequest
+	(*HistoryResponse)(nil),      // 2: quorum.v1.HistoryResponse
+	(*HistoryGap)(nil),           // 3: quorum.v1.HistoryGap
+	(*HistoryEnd)(nil),           // 4: quorum.v1.HistoryEnd
+	(*HistoryEvent)(nil),         // 5: quorum.v1.HistoryEvent
+	(*HistoryChange)(nil),        // 6: quorum.v1.HistoryChange
+	(*EntriesRequest)(nil),       // 7: quorum.v1.EntriesRequest
+	(*EntriesResponse)(nil),      // 8: quorum.v1.EntriesResponse
+	(*ReplayPublicRequest)(nil),  // 9: quorum.v1.ReplayPublicRequest
+	(*ReplayPublicResponse)(nil), // 10: quorum.v1.ReplayPublicResponse
+	(*v1.Cause)(nil),             // 11: metadata.v1.Cause
+	(*v1.Reason)(nil),            // 12: metadata.v1.Reason
+	(*v1.LineageID)(nil),         // 13: metadata.v1.LineageID
+	(*v11.FollowResponse)(nil),   // 14: controller.v1.FollowResponse
 }
 var file_quorum_v1_history_proto_depIdxs = []int32{
 	0,  // 0: quorum.v1.HistoryRequest.from:type_name -> quorum.v1.AsOf
@@ -925,19 +1036,22 @@ var file_quorum_v1_history_proto_depIdxs = []int32{
 	5,  // 2: quorum.v1.HistoryResponse.event:type_name -> quorum.v1.HistoryEvent
 	3,  // 3: quorum.v1.HistoryResponse.gap:type_name -> quorum.v1.HistoryGap
 	4,  // 4: quorum.v1.HistoryResponse.end:type_name -> quorum.v1.HistoryEnd
-	9,  // 5: quorum.v1.HistoryEvent.cause:type_name -> metadata.v1.Cause
-	10, // 6: quorum.v1.HistoryEvent.reason:type_name -> metadata.v1.Reason
+	11, // 5: quorum.v1.HistoryEvent.cause:type_name -> metadata.v1.Cause
+	12, // 6: quorum.v1.HistoryEvent.reason:type_name -> metadata.v1.Reason
 	6,  // 7: quorum.v1.HistoryEvent.changes:type_name -> quorum.v1.HistoryChange
-	11, // 8: quorum.v1.EntriesRequest.lineage:type_name -> metadata.v1.LineageID
-	1,  // 9: quorum.v1.HistoryService.History:input_type -> quorum.v1.HistoryRequest
-	7,  // 10: quorum.v1.HistoryService.Entries:input_type -> quorum.v1.EntriesRequest
-	2,  // 11: quorum.v1.HistoryService.History:output_type -> quorum.v1.HistoryResponse
-	8,  // 12: quorum.v1.HistoryService.Entries:output_type -> quorum.v1.EntriesResponse
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	13, // 8: quorum.v1.EntriesRequest.lineage:type_name -> metadata.v1.LineageID
+	14, // 9: quorum.v1.ReplayPublicResponse.part:type_name -> controller.v1.FollowResponse
+	1,  // 10: quorum.v1.HistoryService.History:input_type -> quorum.v1.HistoryRequest
+	7,  // 11: quorum.v1.HistoryService.Entries:input_type -> quorum.v1.EntriesRequest
+	9,  // 12: quorum.v1.HistoryService.ReplayPublic:input_type -> quorum.v1.ReplayPublicRequest
+	2,  // 13: quorum.v1.HistoryService.History:output_type -> quorum.v1.HistoryResponse
+	8,  // 14: quorum.v1.HistoryService.Entries:output_type -> quorum.v1.EntriesResponse
+	10, // 15: quorum.v1.HistoryService.ReplayPublic:output_type -> quorum.v1.ReplayPublicResponse
+	13, // [13:16] is the sub-list for method output_type
+	10, // [10:13] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_history_proto_init() }
@@ -961,7 +1075,7 @@ func file_quorum_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_history_proto_rawDesc), len(file_quorum_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,8 +21,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	HistoryService_History_FullMethodName = "/quorum.v1.HistoryService/History"
-	HistoryService_Entries_FullMethodName = "/quorum.v1.HistoryService/Entries"
+	HistoryService_History_FullMethodName      = "/quorum.v1.HistoryService/History"
+	HistoryService_Entries_FullMethodName      = "/quorum.v1.HistoryService/Entries"
+	HistoryService_ReplayPublic_FullMethodName = "/quorum.v1.HistoryService/ReplayPublic"
 )
 
 // HistoryServiceClient is the client API for HistoryService service.
@@ -36,6 +37,9 @@ type HistoryServiceClient interface {
 	// Entries sends a range of entries to a quorum node that is missing them. It stops at the first gap in this
 	// node's history.
 	Entries(ctx context.Context, in *EntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[EntriesResponse], error)
+	// ReplayPublic sends a range of the history in the form of MetadataService.FollowPublic: a snapshot at the start and
+	// after each gap, and the entries. Older nodes return UNIMPLEMENTED.
+	ReplayPublic(ctx context.Context, in *ReplayPublicRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReplayPublicResponse], error)
 }
 
 type historyServiceClient struct {
@@ -84,6 +88,25 @@ func (c *historyServiceClient) Entries(ctx context.Context, in *EntriesRequest, 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type HistoryService_EntriesClient = grpc.ServerStreamingClient[EntriesResponse]
 
+func (c *historyServiceClient) ReplayPublic(ctx context.Context, in *ReplayPublicRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReplayPublicResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &HistoryService_ServiceDesc.Streams[2], HistoryService_ReplayPublic_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReplayPublicRequest, ReplayPublicResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type HistoryService_ReplayPublicClient = grpc.ServerStreamingClient[ReplayPublicResponse]
+
 // HistoryServiceServer is the server API for HistoryService service.
 // All implementations must embed UnimplementedHistoryServiceServer
 // for forward compatibility.
@@ -95,6 +118,9 @@ type HistoryServiceServer interface {
 	// Entries sends a range of entries to a quorum node that is missing them. It stops at the first gap in this
 	// node's history.
 	Entries(*EntriesRequest, grpc.ServerStreamingServer[EntriesResponse]) error
+	// ReplayPublic sends a range of the history in the form of MetadataService.FollowPublic: a snapshot at the start and
+	// after each gap, and the entries. Older nodes return UNIMPLEMENTED.
+	ReplayPublic(*ReplayPublicRequest, grpc.ServerStreamingServer[ReplayPublicResponse]) error
 	mustEmbedUnimplementedHistoryServiceServer()
 }
 
@@ -110,6 +136,9 @@ func (UnimplementedHistoryServiceServer) History(*HistoryRequest, grpc.ServerStr
 }
 func (UnimplementedHistoryServiceServer) Entries(*EntriesRequest, grpc.ServerStreamingServer[EntriesResponse]) error {
 	return status.Errorf(codes.Unimplemented, "method Entries not implemented")
+}
+func (UnimplementedHistoryServiceServer) ReplayPublic(*ReplayPublicRequest, grpc.ServerStreamingServer[ReplayPublicResponse]) error {
+	return status.Errorf(codes.Unimplemented, "method ReplayPublic not implemented")
 }
 func (UnimplementedHistoryServiceServer) mustEmbedUnimplementedHistoryServiceServer() {}
 func (UnimplementedHistoryServiceServer) testEmbeddedByValue()                        {}
@@ -154,6 +183,17 @@ func _HistoryService_Entries_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type HistoryService_EntriesServer = grpc.ServerStreamingServer[EntriesResponse]
 
+func _HistoryService_ReplayPublic_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReplayPublicRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(HistoryServiceServer).ReplayPublic(m, &grpc.GenericServerStream[ReplayPublicRequest, ReplayPublicResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type HistoryService_ReplayPublicServer = grpc.ServerStreamingServer[ReplayPublicResponse]
+
 // HistoryService_ServiceDesc is the grpc.ServiceDesc for HistoryService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -170,6 +210,11 @@ var HistoryService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Entries",
 			Handler:       _HistoryService_Entries_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ReplayPublic",
+			Handler:       _HistoryService_ReplayPublic_Handler,
 			ServerStreams: true,
 		},
 	},
