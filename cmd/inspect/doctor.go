@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -112,11 +113,22 @@ type Report struct {
 
 // Doctor examines the quorum, the brokers and the partitions. An unreachable cluster is a problem in the report, and not an error.
 func (c *Cluster) Doctor(ctx context.Context) (*Report, error) {
+	d, err := c.examine(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	return d.Report, nil
+}
+
+// examine implements Doctor. current is the metadata if the caller follows it, and nil otherwise.
+func (c *Cluster) examine(ctx context.Context, current *fsm.Image) (*Diagnosis, error) {
 	status, err := c.diagnoseQuorum(ctx, c.cfg.Timeout/3) // a node that hangs must not use up the time for the others
 	if err != nil {
 		return nil, err
 	}
 	r := &Report{Problems: append([]*Problem{}, status.Problems...), State: []string{status.summary()}, Notes: status.notes()}
+	d := &Diagnosis{Report: r, Quorum: status}
+	status.image = current
 	if known := status.reference(); known == nil || !known.Active {
 		c.examineWithoutController(ctx, status, r)
 	} else if brokers, err := c.fetchBrokers(ctx, status); client.IsDenial(err) {
@@ -126,7 +138,8 @@ func (c *Cluster) Doctor(ctx context.Context) (*Report, error) {
 	} else {
 		brokers.hanging, brokers.hangingError = c.findHanging(ctx, brokers)
 		brokers.addTo(r)
+		d.faults = brokers.faults()
 	}
 	r.Healthy = len(r.Problems) == 0
-	return r, nil
+	return d, nil
 }

@@ -97,9 +97,12 @@ func (c *Cluster) fetchBrokers(ctx context.Context, status Quorum) (*brokerSurve
 		return nil, err
 	}
 	defer quorum.Close()
-	img, err := ReadPublic(ctx, quorum, node.Address, node.MetadataOffset+1)
-	if img == nil || img.AppliedOffset() < node.MetadataOffset {
-		return nil, fmt.Errorf("read the metadata: %w", cmp.Or(err, context.DeadlineExceeded))
+	img := status.image
+	if img == nil || img.Lineage().ID != node.lineage {
+		img, err = ReadPublic(ctx, quorum, node.Address, node.MetadataOffset+1)
+		if img == nil || img.AppliedOffset() < node.MetadataOffset {
+			return nil, fmt.Errorf("read the metadata: %w", cmp.Or(err, context.DeadlineExceeded))
+		}
 	}
 	deadline := time.Now().Add(heartbeatWait)
 	s, err := c.surveyBrokers(ctx, quorum, status, img)

@@ -76,7 +76,10 @@ func (c *Cluster) explainTopic(ctx context.Context, facts explain.Facts, t *fsm.
 	if facts.Fencings, err = c.fencings(ctx, facts.Image); err != nil {
 		return nil, err
 	}
-	var list []explain.Explanation
+	return explainPartitions(facts, t, partition)
+}
+
+func explainPartitions(facts explain.Facts, t *fsm.Topic, partition *int32) (list []explain.Explanation, _ error) {
 	for n, p := range t.Partitions() {
 		if partition == nil || *partition == n {
 			list = append(list, explain.Partition(facts, t, n, p))

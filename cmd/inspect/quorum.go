@@ -66,8 +66,9 @@ type Quorum struct {
 	Changes   []MemberChange `json:"changes,omitempty"`
 	// Problems are in the order in which to repair them. A healthy quorum can have some, such as a wrong clock.
 	Problems []*Problem `json:"-"`
-	// local is used only for the diagnosis.
+	// local and image are used only for the diagnosis. image is nil unless the caller follows the metadata.
 	local LocalFixes
+	image *fsm.Image
 }
 
 // Quorum queries all quorum nodes. An unreachable cluster is a problem in the result, and not an error.

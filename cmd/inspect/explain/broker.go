@@ -83,7 +83,7 @@ func since(f Facts, id int32) string {
 	if last == nil {
 		return ""
 	}
-	return fmt.Sprintf("; it was fenced at metadata offset %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
+	return fmt.Sprintf("; it was fenced at metadata offset %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(Reason(last)))
 }
 
 // restrictions reports a drain, and failed or cordoned directories.
@@ -113,7 +113,7 @@ func stateOf(b *fsm.Broker) string {
 // fenced explains a fenced broker. It is unfenced once a heartbeat shows that it has caught up (KIP-631).
 func (e *Explanation) fenced(f Facts, b *fsm.Broker) {
 	if last := lastFencing(f.Fencings, b.ID); last != nil {
-		e.because("it was fenced at metadata offset %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
+		e.because("it was fenced at metadata offset %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(Reason(last)))
 	} else if registered := lastChange(f.Fencings, b.ID, "registered"); registered != nil {
 		e.because("it registered at metadata offset %d (%s) and has not been unfenced since", registered.GetMetadataOffset(), formatTime(registered.GetTimeMs()))
 	} else {

@@ -72,14 +72,14 @@ func (e *Explanation) faults(f Facts, match func(Fault) bool) {
 // formatEvent describes one change of an event in one line.
 func formatEvent(e *quorumv1.HistoryEvent, change *quorumv1.HistoryChange) string {
 	line := fmt.Sprintf("%s at %d, controller epoch %d: %s", formatTime(e.GetTimeMs()), e.GetMetadataOffset(), e.GetControllerEpoch(), change.GetText())
-	if why := reason(e); why != "" {
+	if why := Reason(e); why != "" {
 		line += ", because " + why
 	}
 	return line
 }
 
-// reason returns the controller's reason for an event. Without one, it names the request.
-func reason(e *quorumv1.HistoryEvent) string {
+// Reason returns the controller's reason for an event. Without one, it names the request.
+func Reason(e *quorumv1.HistoryEvent) string {
 	if text := e.GetReason().GetText(); text != "" {
 		return text
 	}

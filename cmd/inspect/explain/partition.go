@@ -148,7 +148,7 @@ func whyUnavailable(f Facts, id int32) string {
 		return fmt.Sprintf("an operator has fenced broker %d; run skiff broker resume %d to unfence it", id, id)
 	case b.Fenced:
 		if last := lastFencing(f.Fencings, id); last != nil {
-			return fmt.Sprintf("broker %d was fenced at metadata offset %d: %s", id, last.GetMetadataOffset(), orUnknown(reason(last)))
+			return fmt.Sprintf("broker %d was fenced at metadata offset %d: %s", id, last.GetMetadataOffset(), orUnknown(Reason(last)))
 		}
 		return fmt.Sprintf("broker %d is fenced", id)
 	case b.InControlledShutdown:

@@ -1,0 +1,252 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect/past"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// startView runs a View until the test ends.
+func startView(t *testing.T, cfg Config, limits past.Limits) *View {
+	cluster := New(cfg)
+	v := cluster.View()
+	v.limits = limits
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { v.Run(ctx) })
+	t.Cleanup(func() {
+		cancel()
+		running.Wait()
+		cluster.Close()
+	})
+	return v
+}
+
+func mustAt(t *testing.T, v *View, moment any) *past.Moment {
+	t.Helper()
+	m, err := v.At(t.Context(), fmt.Sprint(moment))
+	if err != nil {
+		t.Fatalf("moment %q: %v", moment, err)
+	}
+	return m
+}
+
+// awaitView waits until ok is true. It checks only when the View announces a change.
+func awaitView(t *testing.T, v *View, limit time.Duration, what string, ok func() bool) {
+	t.Helper()
+	timeout := time.After(limit)
+	for changed := v.Changed(); !ok(); changed = v.Changed() {
+		select {
+		case <-changed:
+		case <-timeout:
+			t.Fatalf("no %s within %s; the status is %+v", what, limit, v.Status())
+		}
+	}
+}
+
+func awaitState(t *testing.T, v *View, limit time.Duration, state ViewState) {
+	t.Helper()
+	awaitView(t, v, limit, "state "+string(state), func() bool { return v.Status().State == state })
+}
+
+// awaitCurrent waits until the View has the cluster's metadata and its history.
+func awaitCurrent(t *testing.T, v *View, c *brokerdtest.Cluster) *past.Moment {
+	t.Helper()
+	c.Await("a current view", func() bool {
+		s := v.Status()
+		return s.State == ViewLive && !s.Loading && mustAt(t, v, "").Image.Digest() == c.Image().Public().Digest()
+	})
+	return mustAt(t, v, "")
+}
+
+// stir makes changes of most kinds, and ends with a dead broker 3.
+func stir(t *testing.T, c *brokerdtest.Cluster, topic string) {
+	admin := kadm.NewClient(c.Client())
+	c.CreateTopic(topic, 3, 3, map[string]*string{"min.insync.replicas": new("2")})
+	c.CreateTopic("gone", 1, 1, nil)
+	_, err1 := admin.DeleteTopic(t.Context(), "gone")
+	_, err2 := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: topic}})
+	_, err3 := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: new("1000000")}}, topic)
+	if err1 != nil || err2 != nil || err3 != nil {
+		t.Fatal(err1, err2, err3)
+	}
+	old := c.Quorum.Active()
+	c.Quorum.Crash(old)
+	c.Quorum.Active()
+	c.Quorum.Start(old)
+	c.Crash(c.Broker(3))
+	c.AwaitISR(topic, 0, 1, 2)
+}
+
+// stirredView returns a view that has read a part of the history, and followed the rest.
+func stirredView(t *testing.T, limits past.Limits) (*brokerdtest.Cluster, *View, *past.Moment) {
+	c := brokerdtest.New(t, 3, 3, nil)
+	stir(t, c, "early")
+	v := startView(t, configOf(c.Quorum), limits)
+	awaitCurrent(t, v, c)
+	c.Start(c.Broker(3))
+	c.AwaitReady()
+	stir(t, c, "orders")
+	return c, v, awaitCurrent(t, v, c)
+}
+
+func TestViewEqualsTheQuorumAtEveryMoment(t *testing.T) {
+	t.Parallel()
+	for name, limits := range map[string]past.Limits{"in memory": {BlockRecords: 16}, "mostly dropped": {BlockRecords: 8, Bytes: 16 << 10}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c, v, now := stirredView(t, limits)
+				if dropped := now.Oldest.Offset > 0; dropped != (limits.Bytes > 0) {
+					t.Fatalf("the time line starts at %d", now.Oldest.Offset)
+				}
+				check := func(moment string, at *quorumv1.AsOf) {
+					want, err := v.cluster.quorum.PublicImage(t.Context(), c.Quorum.Active().Addr, at)
+					if err != nil {
+						t.Fatal(err)
+					}
+					if got := mustAt(t, v, moment).Image; got.Digest() != want.Digest() {
+						t.Fatalf("at %s, the view has metadata offset %d and digest %s; the quorum has %d and %s", moment, got.AppliedOffset(), got.Digest(), want.AppliedOffset(), want.Digest())
+					}
+				}
+				for i := range (now.Offset | 3) + 1 {
+					offset := min(i^3, now.Offset) // 3 2 1 0 7 6 5 4, to fold both from a block and from the previous result
+					check(fmt.Sprint(offset), &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}})
+				}
+				for _, e := range now.Changes(past.Query{Limit: 10}).Events {
+					for _, ms := range []int64{e.Time.UnixMilli() - 1, e.Time.UnixMilli()} {
+						check(TimeText(ms), &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: ms}})
+					}
+				}
+				if _, err := v.At(t.Context(), fmt.Sprint(now.Offset+1000)); err == nil || !strings.Contains(err.Error(), "does not exist yet") {
+					t.Errorf("a future offset: %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestViewAgreesWithTheCommands(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, v, now := stirredView(t, past.Limits{BlockRecords: 16})
+		history, err := v.cluster.History(t.Context(), upTo(now.Image, &quorumv1.HistoryRequest{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var changes []Change
+		for _, e := range slices.Backward(now.Changes(past.Query{Limit: 200, ChangesMax: 100}).Events) {
+			changes = append(changes, ChangesOf(e.Detail)...)
+		}
+		for _, list := range [][]Change{changes, history.Value.Changes} { // the order within an event differs
+			slices.SortStableFunc(list, func(a, b Change) int { return strings.Compare(a.Kind, b.Kind) })
+		}
+		if !slices.Equal(changes, history.Value.Changes) {
+			t.Errorf("the view has the changes\n%v\nand the history has\n%v", changes, history.Value.Changes)
+		}
+		for _, q := range []Question{{Topic: "orders-1"}, {Topic: "early"}, {Broker: new(int32(3))}, {Topic: "gone"}} {
+			q.Moment = fmt.Sprint(now.Offset)
+			want, wantErr := v.cluster.Explain(t.Context(), q)
+			got, err := v.Explain(mustAt(t, v, q.Moment), q)
+			if err != nil || wantErr != nil || !reflect.DeepEqual(got, want.Value) {
+				t.Errorf("the view explains\n%v, %v\nand the command\n%v, %v", got, err, want.Value, wantErr)
+			}
+		}
+		verdict := past.Verdict{
+			Level: past.LevelWarning, Headline: "Broker 3 is down.", Command: "skiff explain broker 3",
+			Detail: "6 partitions have 2 of 3 replicas in sync. All of them accept writes.",
+		}
+		if now.Verdict() != verdict {
+			t.Errorf("the verdict is %+v", now.Verdict())
+		}
+		awaitView(t, v, time.Minute, "diagnosis", func() bool { d := v.Doctor(); return d != nil && !d.Stale })
+		checkCause(t, v.Doctor().Problems, ProblemNodeDown, "broker 3")
+	})
+}
+
+func TestViewNoticesAnOutageAndResumes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 3, 1, nil)
+		q, v := c.Quorum, startView(t, configOf(c.Quorum), past.Limits{})
+		host := func(address string) string { return address[:strings.IndexByte(address, ':')] }
+		for i, outage := range []struct {
+			state      ViewState
+			begin, end func(i int)
+			nodes      int
+		}{
+			{ViewUnreachable, func(i int) { q.Net.Pause(host(q.Nodes[i].Addr)) }, func(i int) { q.Net.Resume(host(q.Nodes[i].Addr)) }, 3},
+			{ViewUnreachable, func(i int) { q.Crash(q.Nodes[i]) }, func(i int) { q.Start(q.Nodes[i]) }, 3},
+			{ViewNoController, func(i int) { q.Crash(q.Nodes[i]) }, func(i int) { q.Start(q.Nodes[i]) }, 2},
+		} {
+			before := awaitCurrent(t, v, c)
+			for n := range outage.nodes {
+				outage.begin(n)
+			}
+			awaitState(t, v, 2*time.Second, outage.state)
+			time.Sleep(10 * time.Second)
+			if s := v.Status(); s.State != outage.state || s.Cause == "" || s.Fix == "" || time.Since(s.Since) < 10*time.Second {
+				t.Errorf("outage %d: the status is %+v", i, s)
+			}
+			if mustAt(t, v, before.Previous).Next != before.Offset {
+				t.Errorf("outage %d: the past is not readable", i)
+			}
+			for n := range outage.nodes {
+				outage.end(n)
+			}
+			q.Active()
+			awaitState(t, v, 5*time.Second, ViewLive)
+			c.AwaitReady()
+			c.CreateTopic(fmt.Sprint("after", i), 1, 1, nil)
+		}
+		if gaps := awaitCurrent(t, v, c).Marks(past.Window{}).Gaps; len(gaps) > 0 {
+			t.Errorf("gaps: %v", gaps)
+		}
+	})
+}
+
+func TestViewFollowsARestoreAndAnotherCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 3, 1, nil)
+		cfg, backup := configOf(c.Quorum), c.Image()
+		v := startView(t, cfg, past.Limits{})
+		cfg.ClusterID = backup.ClusterID()
+		pinned := startView(t, cfg, past.Limits{})
+		c.CreateTopic("lost", 1, 1, nil)
+		lost, witness := awaitCurrent(t, v, c), c.Image()
+		c.DestroyQuorum()
+		c.Restore(backup, witness)
+		now := awaitCurrent(t, v, c)
+		if gaps := now.Marks(past.Window{}).Gaps; len(gaps) != 1 || gaps[0].Kind != past.GapLineage || gaps[0].From.Offset < lost.Offset {
+			t.Errorf("gaps: %+v", gaps)
+		}
+		if _, ok := mustAt(t, v, lost.Offset).Image.TopicByName("lost"); !ok || !strings.Contains(now.Verdict().Headline, "restored") {
+			t.Errorf("the view has lost the past before the restore, or has the verdict %+v", now.Verdict())
+		}
+
+		c.Crash(c.Broker(1))
+		c.DestroyQuorum()
+		c.RestoreElsewhere(backup)
+		now = awaitCurrent(t, v, c)
+		if oldest := mustAt(t, v, now.Oldest.Offset).Image; oldest.ClusterID() == backup.ClusterID() {
+			t.Errorf("the time line mixes two clusters")
+		}
+		awaitView(t, pinned, 5*time.Second, "complaint", func() bool { return strings.Contains(pinned.Status().Cause, "belongs to cluster") })
+		if id := mustAt(t, pinned, "").Image.ClusterID(); id != cfg.ClusterID {
+			t.Errorf("the pinned view shows cluster %s", id)
+		}
+	})
+}
