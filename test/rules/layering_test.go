@@ -100,6 +100,7 @@ var layers = []string{
 	"cmd/brokerd",
 	"cmd/localcluster/netns",
 	"cmd/skiff/output",
+	"cmd/console",
 	"cmd/skiff/profile",
 	"cmd/skiff/tooltest",
 	"cmd/localcluster",

@@ -46,7 +46,7 @@ func Command() *cobra.Command {
 	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand())...)
 	addHelpGroup(root, "Use a cluster:", topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
 	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
-	addHelpGroup(root, "Diagnose problems:", doctorCommand(), explainCommand(), historyCommand(), healthCommand(), logCommand(), versionCommand())
+	addHelpGroup(root, "Diagnose problems:", consoleCommand(), doctorCommand(), explainCommand(), historyCommand(), healthCommand(), logCommand(), versionCommand())
 	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), reassignCommand(), electCommand(), featureCommand())
 	addHelpGroup(root, toolGroup, profileCommand())
 	root.SetHelpCommandGroupID(toolGroup)

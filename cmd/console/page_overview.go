@@ -1,0 +1,269 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/past"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// The lengths of the lists of the overview. Each has a page with the rest.
+const (
+	overviewChanges = 6
+	overviewMoves   = 8
+	overviewBrokers = 24
+)
+
+type overview struct {
+	Offset  int64   `json:"metadata_offset"`
+	Time    string  `json:"time"`
+	Verdict verdict `json:"summary"`
+	// Doctor is the report of `skiff doctor`. It is nil in the past, and until the first examination has ended.
+	Doctor *inspect.Report `json:"doctor"`
+	// Findings are the problems of Doctor that Verdict does not show in full.
+	Findings   []*inspect.Problem `json:"-"`
+	Partitions past.Counts        `json:"partitions"`
+	Quorum     quorumOutline      `json:"quorum"`
+	Brokers    brokersOutline     `json:"brokers"`
+	Topics     []topicSquares     `json:"topics"`
+	Pager      pager              `json:"topics_page"`
+	// Bars is set if there are too many partitions for squares.
+	Bars    bool          `json:"-"`
+	Moves   []past.Move   `json:"moves"`
+	Why     *partitionWhy `json:"why,omitempty"`
+	Changes []past.Event  `json:"changes"`
+}
+
+func (c *Console) overviewPage(r *request) (*view, error) {
+	if !c.cluster.HasQuorum() {
+		return c.brokersOnlyPage(r), nil
+	}
+	if r.moment == nil {
+		return nil, r.noMoment
+	}
+	m, summary := r.moment, r.moment.Summary()
+	said := m.Verdict()
+	o := &overview{
+		Offset: m.Offset, Time: inspect.TimeText(m.Time.UnixMilli()), Verdict: verdict{toneOf(said.Level), said.Headline, said.Detail, said.Command},
+		Partitions: summary.Counts, Bars: summary.Partitions > squaresMax, Moves: summary.Moves(overviewMoves),
+		Changes: m.Changes(past.Query{Limit: overviewChanges, ChangesMax: 1}).Events,
+	}
+	var diagnosis *inspect.Diagnosis
+	if !r.Past {
+		diagnosis = c.diagnosis(r)
+		o.addDiagnosis(diagnosis, c.past.Status())
+	}
+	o.Quorum, o.Brokers = quorumOutlineOf(r.Image, diagnosis), brokersOutlineOf(r.Image, summary)
+	topics := memo(r, "overview", func() []past.TopicSummary { return inOverviewOrder(summary.Topics) })
+	o.Why = c.whyOf(r, topics)
+	topics, o.Pager = paginate(r, topics, overviewTopics)
+	o.Topics = make([]topicSquares, len(topics))
+	for i, t := range topics {
+		o.Topics[i] = squaresOf(r, t, o.Bars, o.Why)
+	}
+	return &view{Title: "Overview", Data: o}, nil
+}
+
+// diagnosis returns the last report of doctor, or nil. A new page waits a moment for a current one. A refresh does not,
+// because the new report causes another refresh.
+func (c *Console) diagnosis(r *request) *inspect.Diagnosis {
+	ctx, cancel := r.patience()
+	defer cancel()
+	for {
+		changed, d := c.past.Changed(), c.past.Doctor()
+		if d != nil && !d.Stale || r.isRefresh() {
+			return d
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return d
+		}
+	}
+}
+
+// addDiagnosis adds what the metadata does not show, such as a stopped quorum node or a full disk. d may be nil.
+func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus) {
+	outage := status.Cause != "" // the metadata is outdated, and may say that everything works
+	if outage {
+		o.Verdict = verdict{toneBad, asSentence(status.Cause), asSentence(status.Fix), "skiff doctor"}
+	}
+	if d == nil || d.Stale {
+		return
+	}
+	if o.Doctor, o.Findings = d.Report, d.Problems; d.Healthy {
+		return
+	}
+	first := d.Problems[0]
+	if outage || o.Verdict.Tone == toneOK {
+		o.Verdict.Headline, o.Verdict.Detail, o.Findings = asSentence(first.Cause), asSentence(first.Fix), d.Problems[1:]
+	}
+	if o.Verdict.Tone == toneOK {
+		o.Verdict.Tone = toneWarn
+	}
+	o.Verdict.Command = cmp.Or(commandIn(first.Fix), o.Verdict.Command, "skiff doctor")
+}
+
+// commandIn returns the first command that a message has in backticks, or "".
+func commandIn(message string) string {
+	_, rest, _ := strings.Cut(message, "`skiff ")
+	if arguments, _, ok := strings.Cut(rest, "`"); ok {
+		return "skiff " + arguments
+	}
+	return ""
+}
+
+// nodeLine is a quorum node or a broker in a list.
+type nodeLine struct {
+	ID    int32  `json:"id"`
+	State string `json:"state"`
+	// Mark is a class of .state in console.css.
+	Mark string `json:"-"`
+}
+
+type quorumOutline struct {
+	// Active is the id of the active controller, or -1.
+	Active int32      `json:"active_id"`
+	Nodes  []nodeLine `json:"nodes"`
+	// Tolerance is known only for the present.
+	Tolerance *inspect.VoterSet `json:"tolerance"`
+}
+
+func quorumOutlineOf(img *fsm.Image, d *inspect.Diagnosis) quorumOutline {
+	q := quorumOutline{Active: -1}
+	if claim, ok := img.Claim(); ok {
+		q.Active = claim.NodeID
+	}
+	if d != nil && d.Stale && d.Quorum.ActiveID != q.Active {
+		d = nil
+	}
+	if d != nil {
+		q.Active, q.Tolerance = d.Quorum.ActiveID, d.Quorum.Tolerance
+		for _, n := range d.Quorum.Nodes {
+			q.Nodes = append(q.Nodes, quorumLine(n))
+		}
+		if !slices.ContainsFunc(q.Nodes, func(n nodeLine) bool { return n.ID < 0 }) { // else no node has sent the ids
+			return q
+		}
+	}
+	known := q.Nodes
+	q.Nodes = nil
+	for n := range img.Controllers() {
+		line := nodeLine{n.ID, "registered", "ok"}
+		switch i := slices.IndexFunc(known, func(k nodeLine) bool { return k.ID == n.ID }); {
+		case i >= 0:
+			line = known[i]
+		case d != nil:
+			line.State, line.Mark = "does not answer", "bad"
+		case n.ID == q.Active:
+			line.State, line.Mark = "active controller", "lead"
+		}
+		q.Nodes = append(q.Nodes, line)
+	}
+	return q
+}
+
+func quorumLine(n inspect.Node) nodeLine {
+	switch {
+	case n.Active:
+		return nodeLine{n.ID, "active controller", "lead"}
+	case n.Ready:
+		return nodeLine{n.ID, strings.Replace(cmp.Or(n.Role, "follower"), "voter", "follower", 1), "ok"}
+	case n.State == "unreachable":
+		return nodeLine{n.ID, "does not answer", "bad"}
+	}
+	return nodeLine{n.ID, "not ready", "warn"}
+}
+
+type brokersOutline struct {
+	Active int `json:"active"`
+	Total  int `json:"total"`
+	// Racks have at most overviewBrokers brokers, and those that are not active are left out last.
+	Racks   []rackOutline `json:"racks"`
+	LeftOut int           `json:"left_out"`
+}
+
+type rackOutline struct {
+	Rack    string       `json:"rack"`
+	Brokers []brokerLine `json:"brokers"`
+}
+
+type brokerLine struct {
+	nodeLine
+	Leads    int `json:"leads"`
+	Replicas int `json:"replicas"`
+	rack     string
+}
+
+func brokersOutlineOf(img *fsm.Image, summary *past.Summary) brokersOutline {
+	o := brokersOutline{Total: img.NumBrokers(), Racks: []rackOutline{}}
+	var troubled, others []brokerLine
+	for b := range img.Brokers() {
+		counts, _ := summary.Broker(b.ID)
+		line := brokerLine{brokerState(b, counts), counts.Leads, counts.Replicas, b.Rack}
+		if b.Active() {
+			o.Active++
+		}
+		if line.Mark == "ok" {
+			others = append(others, line)
+		} else {
+			troubled = append(troubled, line)
+		}
+	}
+	shown := append(troubled, others...)[:min(o.Total, overviewBrokers)]
+	o.LeftOut = o.Total - len(shown)
+	slices.SortFunc(shown, func(a, b brokerLine) int { return cmp.Or(cmp.Compare(a.rack, b.rack), cmp.Compare(a.ID, b.ID)) })
+	for i, line := range shown {
+		if i == 0 || line.rack != shown[i-1].rack {
+			o.Racks = append(o.Racks, rackOutline{Rack: line.rack})
+		}
+		rack := &o.Racks[len(o.Racks)-1]
+		rack.Brokers = append(rack.Brokers, line)
+	}
+	return o
+}
+
+func brokerState(b *fsm.Broker, counts past.BrokerSummary) nodeLine {
+	switch {
+	case b.HeldFenced():
+		return nodeLine{b.ID, "fenced by an operator", "off"}
+	case b.Fenced:
+		return nodeLine{b.ID, "down", "bad"}
+	case b.InControlledShutdown:
+		return nodeLine{b.ID, "stopping", "warn"}
+	case b.Drained():
+		return nodeLine{b.ID, "drained", "off"}
+	case counts.OutOfSync > 0:
+		return nodeLine{b.ID, fmt.Sprintf("%s out of sync", num(counts.OutOfSync)), "warn"}
+	}
+	return nodeLine{b.ID, "active", "ok"}
+}
+
+// brokersOnlyPage is the overview of a console that has no address of the quorum.
+func (c *Console) brokersOnlyPage(r *request) *view {
+	var data struct {
+		Topics part[[]string] `json:"topics"`
+		Pager  pager          `json:"topics_page"`
+	}
+	data.Topics = c.topicNames(r)()
+	data.Topics.Value, data.Pager = paginate(r, data.Topics.Value, overviewTopics)
+	return &view{Title: "Overview", Data: data, template: "overview_brokers"}
+}
+
+// topicNames returns the sorted names of the topics from the brokers.
+func (c *Console) topicNames(r *request) func() part[[]string] {
+	return fetch(r, "topic names", 30*time.Second, func(ctx context.Context) (names []string, err error) {
+		_, err = c.cluster.WithAdmin(ctx, func(ctx context.Context, admin *inspect.Admin) error {
+			topics, err := admin.ListTopicsWithInternal(ctx)
+			names = topics.Names()
+			return err
+		})
+		return names, err
+	})
+}

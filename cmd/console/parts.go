@@ -1,0 +1,103 @@
+package console
+
+import (
+	"encoding/json"
+	"math"
+	"strconv"
+
+	"github.com/skiffmq/skiff/cmd/inspect/past"
+)
+
+// This file has the data of the templates in templates/parts.html.
+
+// tone says how much attention something needs. It is also a CSS class.
+type tone string
+
+const (
+	toneOK   tone = "ok"
+	toneWarn tone = "warn"
+	toneBad  tone = "bad"
+)
+
+func toneOf(level past.Level) tone {
+	return map[past.Level]tone{past.LevelOK: toneOK, past.LevelWarning: toneWarn, past.LevelFailure: toneBad}[level]
+}
+
+// verdict is the sentence at the top of a page.
+type verdict struct {
+	Tone     tone   `json:"tone"`
+	Headline string `json:"headline"`
+	Detail   string `json:"detail,omitempty"`
+	Command  string `json:"command,omitempty"`
+}
+
+// command is a command line with its purpose.
+type command struct {
+	Label string `json:"label"`
+	Line  string `json:"line"`
+}
+
+// pager describes one page of a list.
+type pager struct {
+	// From and To are the numbers of the first and the last row, counted from 1.
+	From  int `json:"from"`
+	To    int `json:"to"`
+	Total int `json:"total"`
+	// Previous and Next are addresses, or empty at the ends of the list.
+	Previous string `json:"previous,omitempty"`
+	Next     string `json:"next,omitempty"`
+}
+
+// paginate returns the rows that ?page= selects. A page beyond the end is the last one, because lists shrink.
+func paginate[T any](r *request, list []T, size int) ([]T, pager) {
+	return paginateBy(r, "page", list, size)
+}
+
+// paginateBy is like paginate, with another parameter.
+func paginateBy[T any](r *request, parameter string, list []T, size int) ([]T, pager) {
+	number, _ := strconv.Atoi(r.query.Get(parameter)) // anything else is the first page
+	number = max(1, min(number, (len(list)+size-1)/size))
+	from, to := (number-1)*size, min(number*size, len(list))
+	p := pager{From: min(from+1, to), To: to, Total: len(list)}
+	if from > 0 {
+		p.Previous = r.with(parameter, number-1)
+	}
+	if to < len(list) {
+		p.Next = r.with(parameter, number+1)
+	}
+	return list[from:to:to], p
+}
+
+// chart is a set of lines over time.
+type chart struct {
+	ID    string `json:"-"`
+	Title string `json:"title"`
+	// Unit is "", "bytes", "bytes/s", "/s" or "s".
+	Unit string `json:"unit"`
+	// Times are Unix times in seconds.
+	Times  []int64  `json:"times"`
+	Series []series `json:"series"`
+}
+
+// series is one line of a chart. NaN is a gap.
+type series struct {
+	Label  string
+	Values []float64
+}
+
+// MarshalJSON writes gaps as null, because JSON has no NaN.
+func (s series) MarshalJSON() ([]byte, error) {
+	values := make([]*float64, len(s.Values))
+	for i, v := range s.Values {
+		if !math.IsNaN(v) && !math.IsInf(v, 0) {
+			values[i] = &s.Values[i]
+		}
+	}
+	return json.Marshal(map[string]any{"label": s.Label, "values": values})
+}
+
+// Encoded returns the chart for console.js.
+func (c chart) Encoded() (string, error) {
+	data, err := json.Marshal(c)
+	return string(data), err
+}

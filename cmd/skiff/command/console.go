@@ -1,0 +1,69 @@
+package command
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/console"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+func consoleCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "console", Short: "Show the cluster in a browser, as it is and as it was", Args: noArgs,
+		Long: `Serve web pages that show the cluster, every metadata change with its cause, and the state at any
+earlier moment. The console changes nothing; it shows the command for each change. It runs until
+SIGINT or SIGTERM, and also starts while the cluster is down.
+
+It needs Describe on the cluster. The health, the time line and the changes come from the quorum.
+With only --bootstrap-server, it shows groups, transactions and records.`,
+		Example: "  skiff console\n  skiff console --controllers c1:9093,c2:9093,c3:9093 --listen 127.0.0.1:8080",
+	}
+	f := addFinder(cmd)
+	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
+	address := cmd.Flags().String("listen", "127.0.0.1:9600", "serve the pages on this `host:port`; port 0 chooses a free one")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		cluster, err := f.openCluster()
+		if err != nil {
+			return err
+		}
+		defer cluster.Close()
+		ctx, _, stop := untilSignal(cmd.Context())
+		defer stop()
+		listener, err := listenForConsole(*address)
+		if err != nil {
+			return err
+		}
+		c := console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout})
+		fmt.Fprintf(cmd.OutOrStdout(), "The console is at http://%s\n", listener.Addr())
+		return c.Serve(ctx, listener, c)
+	}
+	return cmd
+}
+
+func listenForConsole(address string) (net.Listener, error) {
+	if _, _, err := net.SplitHostPort(address); err != nil {
+		return nil, exit.Usage("write it as host:port, for example 127.0.0.1:9600", "--listen: %v", err)
+	}
+	listener, err := net.Listen("tcp", address)
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		return nil, exit.Failed("open that address if it is a console, or choose another port with --listen", "another process already listens on %s", address)
+	case err != nil:
+		return nil, exit.Failed("pass an address of this machine with --listen", "%v", err)
+	}
+	return listener, nil
+}
+
+// clusterName returns a name that is easier to recognise than the cluster id, or "".
+func (f *finder) clusterName() string {
+	if found, err := f.find(); err == nil && found.local {
+		return cmp.Or(f.profile, "local")
+	}
+	return f.profile
+}
