@@ -8,9 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
@@ -165,27 +164,8 @@ func asSentence(text string) string {
 	return text
 }
 
-// shell quotes an argument of a command line. Bytes that a page cannot show are escaped, so that a copy has them.
-func shell(argument string) string {
-	special := func(r rune) bool {
-		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-:/@=,+", r)
-	}
-	switch {
-	case argument != "" && !strings.ContainsFunc(argument, special):
-		return argument
-	case utf8.ValidString(argument) && !strings.ContainsFunc(argument, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
-	}
-	var out strings.Builder
-	for _, b := range []byte(argument) {
-		if special(rune(b)) {
-			fmt.Fprintf(&out, `\x%02x`, b)
-		} else {
-			out.WriteByte(b)
-		}
-	}
-	return "$'" + out.String() + "'"
-}
+// shell quotes an argument of a command line.
+func shell(argument string) string { return advice.ShellQuote(argument) }
 
 // dict builds the argument of a template from names and values.
 func dict(pairs ...any) map[string]any {

@@ -51,7 +51,7 @@ func (c *Console) searchPage(r *request) (*view, error) {
 
 func (c *Console) groupNames(r *request) func() part[[]string] {
 	return fetch(r, "group names", 10*time.Second, func(ctx context.Context) (names []string, _ error) {
-		groups, err := c.cluster.Groups(ctx)
+		groups, err := c.cluster.GroupMonitor(nil).List(ctx)
 		for _, g := range groups.Value {
 			names = append(names, g.Group)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -97,11 +98,11 @@ func callAll(t *testing.T, c *Cluster, name string, before int64, healthy bool) 
 			})
 		}
 		all.Go(func() {
-			r, err := c.Groups(ctx)
-			check("Groups", r, err, func() bool { return slices.ContainsFunc(r.Value, func(g ListedGroup) bool { return g.Group == name }) })
+			r, err := c.GroupMonitor(nil).List(ctx)
+			check("Groups", r, err, func() bool { return slices.ContainsFunc(r.Value, func(g lag.Group) bool { return g.Group == name }) })
 		})
 		all.Go(func() {
-			r, err := c.DescribeGroups(ctx, []string{name})
+			r, err := c.GroupMonitor(nil).Describe(ctx, []string{name})
 			check("DescribeGroups", r, err, func() bool { return r.Value[0].Err == nil && len(r.Value[0].Offsets) == 1 })
 		})
 	}

@@ -148,7 +148,7 @@ func (c *Cluster) explainMissing(ctx context.Context, img *fsm.Image, q Question
 	warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
 		groups, err := admin.ListGroups(ctx)
 		if _, ok := groups[topic]; ok {
-			e.Needs = append(e.Needs, "a consumer group has this name: skiff group describe "+topic)
+			e.Needs = append(e.Needs, "a consumer group has this name: skiff explain group "+topic)
 		} else if err != nil {
 			e.Needs = append(e.Needs, "could not check for a consumer group with this name, because a broker did not respond: skiff group list")
 		}

@@ -1,112 +1,201 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect/lag"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
-// ListedGroup is the summary of a consumer group.
-type ListedGroup struct {
-	Group        string `json:"group"`
-	Type         string `json:"type"`
-	State        string `json:"state"`
-	ProtocolType string `json:"protocol_type"`
-	Coordinator  int32  `json:"coordinator"`
+const (
+	// explainPoll is the time between two samples of [GroupMonitor.Explain].
+	explainPoll = 2 * time.Second
+	// groupsPerRequest limits the size of a coordinator's response.
+	groupsPerRequest = 500
+)
+
+// GroupMonitor samples consumer groups. It keeps the last sample of each, so that the next one has a trend. It needs
+// Describe on the groups and their topics, and Read on a topic for its lag in seconds. It is safe for concurrent use.
+type GroupMonitor struct {
+	cluster *Cluster
+	image   func() *fsm.Image
+
+	// mu guards the following.
+	mu sync.Mutex
+	// last has the newest successful sample of each group.
+	last map[string]lag.Group
+	// denied has the time at which a fetch from a topic was last denied.
+	denied map[string]time.Time
 }
 
-// Group is a consumer group with its members and offsets.
-type Group struct {
-	Group string `json:"group"`
-	// Type is "classic", or "consumer" for a group of KIP-848.
-	Type  string `json:"type"`
-	State string `json:"state"`
-	// Protocol is the assignor.
-	Protocol string `json:"protocol"`
-	// Epoch is the group epoch, and AssignmentEpoch the one that the targets were computed for. Both are nil in a classic group.
-	Epoch           *int32        `json:"epoch"`
-	AssignmentEpoch *int32        `json:"assignment_epoch"`
-	Coordinator     int32         `json:"coordinator"`
-	Members         []GroupMember `json:"members"`
-	Offsets         []GroupOffset `json:"offsets"`
-	// Err is set if the group could not be described. Only its name is valid then.
-	Err error `json:"-"`
-}
-
-// GroupMember is a group member. It may have no partitions assigned.
-type GroupMember struct {
-	ID       string  `json:"id"`
-	Instance *string `json:"instance_id"`
-	ClientID string  `json:"client_id"`
-	Host     string  `json:"host"`
-	// Type is the protocol that the member uses. It differs from the group's type during an upgrade of the application.
-	Type string `json:"type"`
-	// Topics and TopicRegex are the subscription.
-	Topics     []string   `json:"topics,omitempty"`
-	TopicRegex string     `json:"topic_regex,omitempty"`
-	Assignment Assignment `json:"assignment"`
-	// Epoch is the member epoch, and Target the assignment that the member is moving to. Both are nil in a classic group.
-	Epoch  *int32     `json:"epoch"`
-	Target Assignment `json:"target_assignment"`
-}
-
-// Assignment holds sorted partition numbers by topic.
-type Assignment map[string][]int32
-
-// String returns for example "a:0,1 b:2".
-func (a Assignment) String() string {
-	var topics []string
-	for _, topic := range slices.Sorted(maps.Keys(a)) {
-		topics = append(topics, topic+":"+strings.ReplaceAll(strings.Trim(fmt.Sprint(a[topic]), "[]"), " ", ","))
+// GroupMonitor returns a monitor without samples. image is as for [Cluster.WithAdminAt], and may be nil.
+func (c *Cluster) GroupMonitor(image func() *fsm.Image) *GroupMonitor {
+	if image == nil {
+		image = func() *fsm.Image { return nil }
 	}
-	return strings.Join(topics, " ")
+	return &GroupMonitor{cluster: c, image: image, last: map[string]lag.Group{}, denied: map[string]time.Time{}}
 }
 
-// GroupOffset is a group's position in one partition. Committed is nil before the first commit, and Member is nil
-// if the partition is unassigned. End and Lag are nil if the partition is offline or deleted.
-type GroupOffset struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Committed *int64  `json:"committed"`
-	End       *int64  `json:"end"`
-	Lag       *int64  `json:"lag"`
-	Member    *string `json:"member"`
-}
-
-// Groups lists the consumer groups, sorted by name.
-func (c *Cluster) Groups(ctx context.Context) (r Result[[]ListedGroup], err error) {
-	r.Value = []ListedGroup{}
-	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
-		groups, err := admin.ListGroups(ctx)
-		for _, g := range groups.Sorted() {
-			r.Value = append(r.Value, ListedGroup{g.Group, g.GroupType, g.State, g.ProtocolType, g.Coordinator})
+// List samples all groups, sorted by name. It looks up the age of a record only where the lag has stood still since the
+// previous sample. If only some brokers or groups fail, it warns.
+func (m *GroupMonitor) List(ctx context.Context) (r Result[[]lag.Group], err error) {
+	r.Value = []lag.Group{}
+	r.Warnings, err = m.cluster.WithAdminAt(ctx, m.image(), func(ctx context.Context, a *Admin) error {
+		groups, err := a.listGroups(ctx)
+		if err != nil {
+			return err
 		}
-		return err
+		for chunk := range slices.Chunk(groups, groupsPerRequest) {
+			a.describeGroups(ctx, chunk)
+			a.readCommitted(ctx, chunk)
+		}
+		groups = slices.DeleteFunc(groups, func(g *lag.Group) bool { return errors.Is(g.Err, kerr.GroupIDNotFound) })
+		if err := m.measure(ctx, a, groups, func(o *lag.Offset, now time.Time) bool { return o.StillAt(now) > 0 }); err != nil {
+			return err
+		}
+		var failed []*lag.Group
+		for _, g := range groups {
+			if r.Value = append(r.Value, *g); g.Err != nil {
+				failed = append(failed, g)
+			}
+		}
+		if len(failed) > 0 {
+			a.warnings = append(a.warnings, fmt.Sprintf("cannot read the lag of %d of %d groups; %q: %s",
+				len(failed), len(groups), failed[0].Group, advice.KafkaMessage(failed[0].Err, "")))
+		}
+		m.forgetOthers(r.Value)
+		return nil
 	})
 	return r, err
 }
 
-// DescribeGroups returns one element for each name.
-func (c *Cluster) DescribeGroups(ctx context.Context, names []string) (r Result[[]Group], err error) {
-	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
+// Describe samples the named groups, and returns one element for each name. It retries while a coordinator moves.
+func (m *GroupMonitor) Describe(ctx context.Context, names []string) (r Result[[]lag.Group], err error) {
+	r.Warnings, err = m.cluster.WithAdminAt(ctx, m.image(), func(ctx context.Context, a *Admin) error {
+		groups, err := a.findGroups(ctx, slices.Compact(slices.Sorted(slices.Values(names))), m.hasSamples())
+		if err == nil {
+			err = m.measure(ctx, a, groups, nil)
+		}
+		if err != nil {
+			return err
+		}
 		for _, name := range names {
-			g, err := admin.DescribeGroup(ctx, name)
-			if err == nil && g.Err == nil {
-				g.Offsets, err = admin.groupOffsets(ctx, g)
-			}
-			if _, refused := errors.AsType[*kerr.Error](err); refused {
-				g.Err = err
-			} else if err != nil {
-				return err
-			}
-			r.Value = append(r.Value, g)
+			r.Value = append(r.Value, *groups[slices.IndexFunc(groups, func(g *lag.Group) bool { return g.Group == name })])
 		}
 		return nil
 	})
 	return r, err
+}
+
+// DescribeOne is like Describe, but the error of the group is the error of the call.
+func (m *GroupMonitor) DescribeOne(ctx context.Context, name string) (Result[lag.Group], error) {
+	r, err := m.Describe(ctx, []string{name})
+	if err != nil {
+		return Result[lag.Group]{Warnings: r.Warnings}, err
+	}
+	if g := r.Value[0]; g.Err != nil {
+		err = &exit.Error{Code: exit.CodeFailed, Cause: name + ": " + advice.KafkaMessage(g.Err, ""), Fix: advice.ForError(g.Err), Err: g.Err}
+	}
+	return Result[lag.Group]{r.Value[0], r.Warnings}, err
+}
+
+// Explain samples a group until its diagnosis is final, or until ctx is done. It calls waiting once if it needs a second
+// sample. Only the first sample must succeed.
+func (m *GroupMonitor) Explain(ctx context.Context, name string, waiting func()) (Result[lag.Group], error) {
+	sample := func() (Result[lag.Group], error) {
+		ctx, cancel := context.WithTimeout(ctx, m.cluster.cfg.Timeout)
+		defer cancel()
+		return m.DescribeOne(ctx, name)
+	}
+	r, err := sample()
+	if err != nil || !r.Value.Diagnosis.Provisional {
+		return r, err
+	}
+	waiting()
+	var failed error
+	for r.Value.Diagnosis.Provisional && sleep.For(ctx, explainPoll) {
+		if next, err := sample(); ctx.Err() != nil {
+			break // the sample may be incomplete
+		} else if failed = err; err == nil {
+			r = next
+		}
+	}
+	if failed != nil {
+		r.Warnings = append(r.Warnings, fmt.Sprint("the result may be stale: ", failed))
+	}
+	return r, nil
+}
+
+// measure completes the groups that have no error. only selects the partitions that need an age; nil selects all.
+func (m *GroupMonitor) measure(ctx context.Context, a *Admin, groups []*lag.Group, only func(*lag.Offset, time.Time) bool) error {
+	groups = slices.DeleteFunc(slices.Clone(groups), func(g *lag.Group) bool { return g.Err != nil })
+	topics, err := a.readEnds(ctx, groups)
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	var wanted []*lag.Offset
+	for _, g := range groups {
+		g.Time = now
+		g.Follow(m.previous(g.Group))
+		for i := range g.Offsets {
+			if o := &g.Offsets[i]; o.Behind() > 0 && o.Next == nil && (only == nil || only(o, now)) {
+				wanted = append(wanted, o)
+			}
+		}
+	}
+	slices.SortStableFunc(wanted, func(a, b *lag.Offset) int {
+		return cmp.Or(cmp.Compare(b.StillAt(now), a.StillAt(now)), cmp.Compare(b.Behind(), a.Behind()))
+	})
+	if warnings := m.readNextRecords(ctx, a, topics, wanted); only == nil {
+		a.warnings = append(a.warnings, warnings...)
+	}
+	for _, g := range groups {
+		g.Diagnose()
+		m.keep(*g)
+	}
+	return nil
+}
+
+func (m *GroupMonitor) previous(name string) lag.Group {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.last[name]
+}
+
+func (m *GroupMonitor) hasSamples() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.last) > 0
+}
+
+func (m *GroupMonitor) keep(g lag.Group) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !g.Time.Before(m.last[g.Group].Time) {
+		m.last[g.Group] = g
+	}
+}
+
+// forgetOthers drops the samples of deleted groups. A group is also missing from a list while its coordinator moves, so
+// its sample stays for a minute.
+func (m *GroupMonitor) forgetOthers(listed []lag.Group) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.last, func(name string, g lag.Group) bool {
+		_, found := slices.BinarySearchFunc(listed, name, func(g lag.Group, name string) int { return cmp.Compare(g.Group, name) })
+		return !found && time.Since(g.Time) > time.Minute
+	})
 }

@@ -4,177 +4,267 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
-// The types of groups and of their members, as Kafka names them.
-const (
-	typeClassic  = "classic"
-	typeConsumer = "consumer" // KIP-848
-)
+// The requests in this file go straight to the coordinators. kadm caches a coordinator that is down, and fails all
+// groups of a request if one of them is denied.
 
-// DescribeGroup describes a group of either type, without its offsets. The error of a missing group is
-// GROUP_ID_NOT_FOUND, and is in Group.Err like all errors that concern only this group.
-//
-// If __consumer_offsets does not exist, it skips the request, because FindCoordinator would create that topic.
-func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
-	g := Group{Group: name, Err: kerr.GroupIDNotFound}
-	there, err := a.hasTopic(ctx, fsm.OffsetsTopic)
-	if errors.Is(err, kerr.TopicAuthorizationFailed) { // the rights on the group are enough, as for Kafka's tool
-		there, err = true, nil
-	}
-	if !there || err != nil {
-		return g, err
-	}
-	err = a.RetryDial(ctx, func() error {
-		classic, err := a.DescribeGroups(ctx, name)
-		if g = classicGroup(name, classic[name]); err != nil || !errors.Is(g.Err, kerr.GroupIDNotFound) {
-			return err
-		}
-		if served, err := a.servesConsumerGroups(ctx); err != nil || !served {
-			return err
-		}
-		consumer, err := a.DescribeConsumerGroups(ctx, name)
-		if found, ok := consumer[name]; ok {
-			g = consumerGroup(found)
-		}
-		return err
-	})
-	return g, err
+// DescribeGroup returns the state, members and committed offsets of a group of either type. The error of a missing
+// group is GROUP_ID_NOT_FOUND, and is in Group.Err like all errors that concern only this group.
+func (a *Admin) DescribeGroup(ctx context.Context, name string) (lag.Group, error) {
+	groups, err := a.findGroups(ctx, []string{name}, false)
+	return *groups[0], err
 }
 
-// servesConsumerGroups reports whether the cluster has KIP-848 turned on. Otherwise a broker may lack its requests.
-func (a *Admin) servesConsumerGroups(ctx context.Context) (bool, error) {
+// findGroups is DescribeGroup for distinct names. Unless some group is known to exist, it first checks for
+// __consumer_offsets, because FindCoordinator would create that topic.
+func (a *Admin) findGroups(ctx context.Context, names []string, someExist bool) (groups []*lag.Group, _ error) {
+	for _, name := range names {
+		groups = append(groups, &lag.Group{Group: name, Err: kerr.GroupIDNotFound})
+	}
+	if !someExist {
+		// The rights on the group are enough, as for Kafka's tool.
+		if there, err := a.hasTopic(ctx, fsm.OffsetsTopic); !there && !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			return groups, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.timeout*3/4) // leaves time to measure the other groups
+	defer cancel()
+	for pending := slices.Clone(groups); ; {
+		a.findCoordinators(ctx, pending)
+		a.describeGroups(ctx, pending)
+		a.readCommitted(ctx, pending)
+		pending = slices.DeleteFunc(pending, func(g *lag.Group) bool {
+			refused, ok := errors.AsType[*kerr.Error](g.Err)
+			return g.Err == nil || ok && !refused.Retriable
+		})
+		if len(pending) == 0 || !sleep.For(ctx, pollInterval) {
+			return groups, nil
+		}
+	}
+}
+
+// findCoordinators resets the groups to their names and coordinators.
+func (a *Admin) findCoordinators(ctx context.Context, groups []*lag.Group) {
+	req := kmsg.NewPtrFindCoordinatorRequest()
+	req.CoordinatorKeys = groupNames(groups)
+	resp, err := req.RequestWith(ctx, a.Kafka)
+	for _, g := range groups {
+		*g = lag.Group{Group: g.Group, Err: cmp.Or[error](err, kerr.CoordinatorNotAvailable)}
+		for i := 0; err == nil && i < len(resp.Coordinators); i++ {
+			if c := resp.Coordinators[i]; c.Key == g.Group {
+				g.Coordinator, g.Err = c.NodeID, kerr.ErrorForCode(c.ErrorCode)
+			}
+		}
+	}
+}
+
+// listGroups returns what the brokers list, sorted by name. It fails only if no broker responds.
+func (a *Admin) listGroups(ctx context.Context) ([]*lag.Group, error) {
+	brokers, err := a.metadataOf(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	requests := map[int32]kmsg.Request{}
+	for _, b := range brokers.Brokers {
+		requests[b.NodeID] = kmsg.NewPtrListGroupsRequest()
+	}
+	responses, failed := askEach[*kmsg.ListGroupsResponse](ctx, a, requests)
+	groups := map[string]*lag.Group{}
+	for broker, resp := range responses {
+		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+			failed[broker] = fmt.Errorf("broker %d: %w", broker, err)
+		}
+		for _, g := range resp.Groups {
+			groups[g.Group] = &lag.Group{Group: g.Group, Type: g.GroupType, State: g.GroupState, ProtocolType: g.ProtocolType, Coordinator: broker}
+		}
+	}
+	for _, broker := range slices.Sorted(maps.Keys(failed)) {
+		if len(responses) == 0 {
+			return nil, failed[broker]
+		}
+		a.warnings = append(a.warnings, fmt.Sprint("the list may be incomplete: ", failed[broker]))
+	}
+	return slices.SortedFunc(maps.Values(groups), func(a, b *lag.Group) int { return cmp.Compare(a.Group, b.Group) }), nil
+}
+
+func groupNames(groups []*lag.Group) (names []string) {
+	for _, g := range groups {
+		names = append(names, g.Group)
+	}
+	return names
+}
+
+// askCoordinators sends one request to each coordinator of the groups that have no error. read passes each result in a
+// response to found, which returns the group to fill in, or nil. A group without a result gets an error.
+func askCoordinators[R kmsg.Response](ctx context.Context, a *Admin, groups []*lag.Group,
+	request func(names []string) kmsg.Request, read func(resp R, found func(name string, code int16) *lag.Group),
+) {
+	open, names := map[string]*lag.Group{}, map[int32][]string{}
+	for _, g := range groups {
+		if g.Err == nil {
+			open[g.Group], names[g.Coordinator] = g, append(names[g.Coordinator], g.Group)
+		}
+	}
+	requests := map[int32]kmsg.Request{}
+	for broker, list := range names {
+		requests[broker] = request(list)
+	}
+	responses, failed := askEach[R](ctx, a, requests)
+	for _, resp := range responses {
+		read(resp, func(name string, code int16) *lag.Group {
+			g := open[name]
+			if delete(open, name); g != nil && code != 0 {
+				g.Err = kerr.ErrorForCode(code)
+				return nil
+			}
+			return g
+		})
+	}
+	for _, g := range open {
+		g.Err = cmp.Or[error](failed[g.Coordinator], kerr.UnknownServerError)
+	}
+}
+
+// describeGroups adds the members. It tries the classic request first, unless the type is known.
+func (a *Admin) describeGroups(ctx context.Context, groups []*lag.Group) {
+	classic := slices.DeleteFunc(slices.Clone(groups), func(g *lag.Group) bool { return g.Type == lag.TypeConsumer })
+	askCoordinators(ctx, a, classic, func(names []string) kmsg.Request { return &kmsg.DescribeGroupsRequest{Groups: names} },
+		func(resp *kmsg.DescribeGroupsResponse, found func(string, int16) *lag.Group) {
+			for _, d := range resp.Groups {
+				if g := found(d.Group, d.ErrorCode); g != nil {
+					setClassicGroup(g, d)
+				}
+			}
+		})
+	var others []*lag.Group
+	for _, g := range groups {
+		if errors.Is(g.Err, kerr.GroupIDNotFound) || g.Type == lag.TypeConsumer {
+			g.Err, others = nil, append(others, g)
+		}
+	}
+	askCoordinators(ctx, a, others, func(names []string) kmsg.Request { return &kmsg.ConsumerGroupDescribeRequest{Groups: names} },
+		func(resp *kmsg.ConsumerGroupDescribeResponse, found func(string, int16) *lag.Group) {
+			for _, d := range resp.Groups {
+				if g := found(d.Group, d.ErrorCode); g != nil {
+					setConsumerGroup(g, d)
+				}
+			}
+		})
+	for _, g := range others {
+		if g.Err != nil && g.Type == "" && !errors.Is(g.Err, kerr.GroupIDNotFound) && a.lacksConsumerGroups(ctx) {
+			g.Err = kerr.GroupIDNotFound
+		}
+	}
+}
+
+// lacksConsumerGroups reports whether the cluster has KIP-848 turned off. A broker may then refuse or lack its requests.
+func (a *Admin) lacksConsumerGroups(ctx context.Context) bool {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "skiff", "1"
 	resp, err := req.RequestWith(ctx, a.Kafka)
-	if err != nil {
-		return false, err
-	}
-	return slices.ContainsFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
+	return err == nil && !slices.ContainsFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
 		return f.Name == fsm.FeatureGroupVersion && f.MaxVersionLevel > 0
-	}), kerr.ErrorForCode(resp.ErrorCode)
+	})
 }
 
-func classicGroup(name string, d kadm.DescribedGroup) Group {
-	g := Group{Group: name, Type: typeClassic, State: d.State, Protocol: d.Protocol, Coordinator: d.Coordinator.NodeID, Members: []GroupMember{}, Err: d.Err}
-	if d.State == "" || d.State == "Dead" {
-		g.Err = cmp.Or[error](d.Err, kerr.GroupIDNotFound)
+func setClassicGroup(g *lag.Group, d kmsg.DescribeGroupsResponseGroup) {
+	if d.State == "Dead" {
+		g.Err = kerr.GroupIDNotFound
+		return
 	}
+	g.Type, g.State, g.ProtocolType, g.Protocol, g.Members = lag.TypeClassic, d.State, d.ProtocolType, d.Protocol, []lag.Member{}
 	for _, m := range d.Members {
-		member := GroupMember{ID: m.MemberID, Type: typeClassic, Instance: m.InstanceID, ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/")}
-		var assigned kadm.TopicsSet
-		if c, ok := m.Assigned.AsConsumer(); ok {
-			for _, t := range c.Topics {
-				assigned.Add(t.Topic, t.Partitions...)
-			}
+		member := lag.Member{
+			ID: m.MemberID, Type: lag.TypeClassic, Instance: m.InstanceID, ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"),
+			Assignment: lag.Assignment{},
 		}
-		if c, ok := m.Join.AsConsumer(); ok {
-			member.Topics = c.Topics
+		// Clients write these bytes, and some end them early. The topics come first, so they are valid despite an error.
+		var subscription kmsg.ConsumerMemberMetadata
+		var assigned kmsg.ConsumerMemberAssignment
+		if d.ProtocolType == lag.TypeConsumer {
+			_, _ = subscription.ReadFrom(m.ProtocolMetadata), assigned.ReadFrom(m.MemberAssignment)
 		}
-		member.Assignment = assignmentOf(assigned)
+		member.Topics = subscription.Topics
+		for _, t := range assigned.Topics {
+			member.Assignment.Add(t.Topic, t.Partitions)
+		}
 		g.Members = append(g.Members, member)
 	}
-	return g
+	slices.SortFunc(g.Members, compareMembers)
 }
 
-func consumerGroup(d kadm.DescribedConsumerGroup) Group {
-	g := Group{
-		Group: d.Group, Type: typeConsumer, State: d.State, Protocol: d.AssignorName, Coordinator: d.Coordinator.NodeID,
-		Epoch: &d.Epoch, AssignmentEpoch: &d.AssignmentEpoch, Members: []GroupMember{}, Err: d.Err,
-	}
+func setConsumerGroup(g *lag.Group, d kmsg.ConsumerGroupDescribeResponseGroup) {
+	g.Type, g.State, g.ProtocolType, g.Protocol, g.Members = lag.TypeConsumer, d.State, lag.TypeConsumer, d.AssignorName, []lag.Member{}
+	g.Epoch, g.AssignmentEpoch = new(d.Epoch), new(d.AssignmentEpoch)
 	for _, m := range d.Members {
-		member := GroupMember{
-			ID: m.MemberID, Type: typeConsumer, Instance: m.InstanceID, ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"),
-			Epoch: &m.MemberEpoch, Topics: m.SubscribedTopics, Assignment: assignmentOf(m.Assignment), Target: assignmentOf(m.TargetAssignment),
+		member := lag.Member{
+			ID: m.MemberID, Type: lag.TypeConsumer, Instance: m.InstanceID, ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/"),
+			Epoch: new(m.MemberEpoch), Topics: m.SubscribedTopics, Assignment: assignmentOf(m.Assignment), Target: assignmentOf(m.TargetAssignment),
 		}
 		if m.MemberType == 0 { // KIP-1099
-			member.Type = typeClassic
+			member.Type = lag.TypeClassic
 		}
 		if m.SubscribedTopicRegex != nil {
 			member.TopicRegex = *m.SubscribedTopicRegex
 		}
 		g.Members = append(g.Members, member)
 	}
-	return g
+	slices.SortFunc(g.Members, compareMembers)
 }
 
-func assignmentOf(set kadm.TopicsSet) Assignment {
-	out := Assignment{}
-	for _, t := range set.Sorted() {
-		out[t.Topic] = t.Partitions
+func compareMembers(a, b lag.Member) int { return cmp.Compare(a.Label(), b.Label()) }
+
+func assignmentOf(assigned kmsg.Assignment) lag.Assignment {
+	out := lag.Assignment{}
+	for _, t := range assigned.TopicPartitions {
+		out.Add(t.Topic, t.Partitions)
 	}
 	return out
 }
 
-// groupOffsets returns the positions of a group in each partition of the topics that it reads or has committed.
-func (a *Admin) groupOffsets(ctx context.Context, g Group) ([]GroupOffset, error) {
-	fetched, err := a.FetchOffsets(ctx, g.Group)
-	if err != nil {
-		return nil, err
-	}
-	committed := kadm.OffsetResponses{}
-	for _, m := range g.Members {
-		for _, topic := range slices.AppendSeq(slices.Clone(m.Topics), maps.Keys(m.Assignment)) {
-			committed[topic] = nil // kadm then includes the topic
+// offsetFetchByName is an OffsetFetch request up to version 9. Later responses have only topic ids.
+type offsetFetchByName struct{ kmsg.OffsetFetchRequest }
+
+func (*offsetFetchByName) MaxVersion() int16 { return 9 }
+
+// readCommitted sets the Offsets of the groups to those that have a commit.
+func (a *Admin) readCommitted(ctx context.Context, groups []*lag.Group) {
+	request := func(names []string) kmsg.Request {
+		req := &offsetFetchByName{}
+		for _, name := range names {
+			req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: name, MemberEpoch: -1})
 		}
+		return req
 	}
-	if maps.Copy(committed, fetched); len(committed) == 0 {
-		return []GroupOffset{}, nil // kadm treats an empty list as "all topics"
-	}
-	topics := slices.Collect(maps.Keys(committed))
-	start, err := partialOffsets(a.ListStartOffsets(ctx, topics...))
-	end, endErr := partialOffsets(a.ListEndOffsets(ctx, topics...))
-	return g.offsetsOf(kadm.CalculateGroupLagWithStartOffsets(kadm.DescribedGroup{}, committed, start, end)), cmp.Or(err, endErr)
+	askCoordinators(ctx, a, groups, request, func(resp *kmsg.OffsetFetchResponse, found func(string, int16) *lag.Group) {
+		for _, d := range resp.Groups {
+			if g := found(d.Group, d.ErrorCode); g != nil {
+				setCommitted(g, d.Topics)
+			}
+		}
+	})
 }
 
-// offsetsOf converts the lags, and adds the member that each partition is assigned to.
-func (g Group) offsetsOf(lags kadm.GroupLag) []GroupOffset {
-	type partition struct {
-		topic  string
-		number int32
-	}
-	owners := map[partition]*string{}
-	for _, m := range g.Members {
-		for topic, numbers := range m.Assignment {
-			for _, n := range numbers {
-				owners[partition{topic, n}] = &m.ID
+func setCommitted(g *lag.Group, topics []kmsg.OffsetFetchResponseGroupTopic) {
+	g.Offsets = []lag.Offset{}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if g.Err = cmp.Or(g.Err, kerr.ErrorForCode(p.ErrorCode)); p.Offset >= 0 {
+				g.Offsets = append(g.Offsets, lag.Offset{Topic: t.Topic, Partition: p.Partition, Committed: new(p.Offset)})
 			}
 		}
 	}
-	offsets := []GroupOffset{}
-	for _, l := range lags.Sorted() {
-		o := GroupOffset{Topic: l.Topic, Partition: l.Partition, Member: owners[partition{l.Topic, l.Partition}]}
-		if l.End.Err == nil {
-			o.End = &l.End.Offset
-		}
-		if l.Err == nil {
-			o.Lag = &l.Lag
-		}
-		if l.Commit.At >= 0 {
-			o.Committed = &l.Commit.At
-		}
-		offsets = append(offsets, o)
-	}
-	return offsets
-}
-
-// partialOffsets accepts a list without the partitions of brokers that are down. It removes the partition -1, with which
-// kadm reports a missing topic.
-func partialOffsets(listed kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
-	if _, partial := errors.AsType[*kadm.ShardErrors](err); partial {
-		err = nil
-	}
-	for _, partitions := range listed {
-		delete(partitions, -1)
-	}
-	return listed, err
+	slices.SortFunc(g.Offsets, lag.CompareOffsets)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,6 +14,9 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 )
+
+// transactionStates has the spelling that brokers demand in a filter.
+var transactionStates = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence", "CompleteCommit", "CompleteAbort", "Dead", "Blocked"}
 
 // ListedTransaction is the summary of a transactional id.
 type ListedTransaction struct {
@@ -40,7 +44,12 @@ func (c *Cluster) Transactions(ctx context.Context, states []string) (r Result[[
 	r.Value = []ListedTransaction{}
 	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
 		req := kmsg.NewPtrListTransactionsRequest()
-		req.StateFilters = states
+		for _, state := range states {
+			if i := slices.IndexFunc(transactionStates, func(known string) bool { return strings.EqualFold(known, state) }); i >= 0 {
+				state = transactionStates[i]
+			}
+			req.StateFilters = append(req.StateFilters, state)
+		}
 		for _, shard := range admin.Kafka.RequestSharded(ctx, req) {
 			if shard.Err != nil {
 				return shard.Err

@@ -66,7 +66,7 @@ func groups(k tool) {
 	k.fails("1", "nothing: UNKNOWN_TOPIC_OR_PARTITION", "group", "reset", "readers", "nothing", "--to-earliest")
 	k.warns("nothing was changed", "group", "reset", "readers", "--to-earliest", "--dry-run")
 	k.warns("nothing was changed", "group", "delete", "readers", "--dry-run")
-	if out, err := k.c.Skiff("explain", "readers"); err == nil || !strings.Contains(out, "skiff group describe readers") {
+	if out, err := k.c.Skiff("explain", "readers"); err == nil || !strings.Contains(out, "skiff explain group readers") {
 		k.t.Errorf("explain does not know the group: %v\n%s", err, out)
 	}
 	k.fails("2", "fix: skiff explain broker 1", "explain", "broker/1")
@@ -101,14 +101,15 @@ func consumerGroup(k tool) {
 		}
 	}
 	shows("modern consumer Stable", "list")
-	shows("readers classic Empty", "describe", "readers", "--members")
-	shows("modern Stable read 0 1 10 9 "+member, "describe", "modern")
-	shows(fmt.Sprintf("modern consumer Stable uniform %[1]d %s consumer %[1]d read:0 read:0", epoch, member), "describe", "modern", "--members")
+	shows("readers state Empty, classic protocol", "describe", "readers", "--members")
+	shows("read 0 1 10 9 ", "describe", "modern")
+	shows(fmt.Sprint("Stable, consumer protocol, assignor uniform, epoch ", epoch), "describe", "modern")
+	shows(fmt.Sprintf("consumer %d 9 read:0 read:0 %s", epoch, member), "describe", "modern", "--members", "-o", "wide")
 	k.fails("1", "NON_EMPTY_GROUP", "group", "reset", "modern", "--to-latest")
 	k.fails("1", "NON_EMPTY_GROUP", "group", "delete", "modern")
 	client.LeaveGroup()
 	shows("read 0 1 10", "reset", "modern", "--to-latest")
-	shows("modern Empty read 0 10 10 0", "describe", "modern")
+	shows("read 0 10 10 0 0s", "describe", "modern")
 	shows("modern", "delete", "modern")
 }
 

@@ -88,6 +88,7 @@ var layers = []string{
 	"cmd/advice",
 	"cmd/inspect/sample",
 	"cmd/inspect/explain",
+	"cmd/inspect/lag",
 	"cmd/inspect/past",
 	"cmd/inspect",
 	"cmd/inspect/records",

@@ -92,6 +92,7 @@ func TestToolNeedsOnlyTheRightsOfKafkasTools(t *testing.T) {
 
 	expectOutput(t, c, "group reset billing orders --to-earliest --create"+asAlice, "orders")
 	expectOutput(t, c, "group describe billing"+asAlice, "orders", "Empty")
+	expectOutput(t, c, "explain group billing"+asAlice, "without members")
 	expectOutput(t, c, "group list"+asAlice, "billing")
 	expectToolError(t, c, "group describe payroll"+asAlice, "GROUP_AUTHORIZATION_FAILED")
 	expectOutput(t, c, "group delete billing"+asAlice, "billing")

@@ -244,10 +244,14 @@ func readCluster[T any](f *finder, call func(*inspect.Cluster) (inspect.Result[T
 	defer c.Close()
 	result, err := call(c)
 	f.clusterID = c.ClusterID()
-	for _, warning := range result.Warnings {
-		fmt.Fprintln(f.stderr, "warning:", warning)
-	}
+	printWarnings(f.stderr, result.Warnings)
 	return result.Value, err
+}
+
+func printWarnings(w io.Writer, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
 }
 
 // withAdmin calls do with a Kafka admin client, within --timeout.

@@ -82,6 +82,11 @@ func (f *failures) report(w io.Writer, format output.Format, value any, table ou
 			return err
 		}
 	}
+	return f.err()
+}
+
+// err returns an error that lists the failed items, or nil.
+func (f *failures) err() error {
 	if f.failed.isEmpty() {
 		return nil
 	}

@@ -11,16 +11,23 @@ import (
 
 func explainCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "explain TOPIC[-PARTITION] | broker ID",
-		Short: "Explain the state of a topic, partition or broker, and how to fix it",
+		Use:   "explain TOPIC[-PARTITION] | broker ID | group NAME",
+		Short: "Explain the state of a topic, partition, broker or group, and how to fix it",
 		Long: `Explain why a partition has its current leader and ISR, why a broker is fenced, or why a topic
 cannot be created. The output also shows what must happen for that state to change.
 
-Exits with 10 if the topic, partition or broker is unhealthy.`,
-		Example: "  skiff explain orders-3\n  skiff explain broker 2\n  skiff explain orders --partitions 6 --replication-factor 3\n  skiff explain orders-3 --as-of 15m",
-		Args: func(_ *cobra.Command, args []string) error {
+For a consumer group, explain whether it is healthy, stuck, slow, without members or rebalancing,
+and which member causes that. If one look is not enough, the command watches the group for up to a
+minute, or for --timeout if that is given.
+
+Exits with 10 if the topic, partition, broker or group is unhealthy.`,
+		Example: "  skiff explain orders-3\n  skiff explain broker 2\n  skiff explain group billing\n  skiff explain orders --partitions 6 --replication-factor 3\n  skiff explain orders-3 --as-of 15m",
+		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return exit.Usage("specify TOPIC, TOPIC-PARTITION or broker ID", "missing argument")
+				return exit.Usage("specify TOPIC, TOPIC-PARTITION, broker ID or group NAME", "missing argument")
+			}
+			if namesGroup(args) {
+				return nonEmptyArgs(cmd, args)
 			}
 			_, err := historyRequest(args, "", "") // explain accepts the same arguments as history
 			return err
@@ -32,6 +39,9 @@ Exits with 10 if the topic, partition or broker is unhealthy.`,
 	cmd.Flags().Int32Var(&q.NewPartitions, "partitions", -1, "if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
 	cmd.Flags().Int16Var(&q.NewReplicas, "replication-factor", -1, "if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if namesGroup(args) {
+			return f.explainGroup(cmd, args[1])
+		}
 		subject, err := historyRequest(args, "", "")
 		if err != nil {
 			return err

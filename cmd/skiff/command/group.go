@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/lag"
 )
 
 // groupCommand manages consumer groups over the Kafka protocol.
@@ -17,16 +18,13 @@ func groupCommand() *cobra.Command {
 	return cmd
 }
 
-// emptyGroup is the state of a group without members.
-const emptyGroup = "Empty"
-
 // checkEmpty returns an error unless the group exists and has no members.
 func checkEmpty(ctx context.Context, admin *inspect.Admin, name string) error {
 	g, err := admin.DescribeGroup(ctx, name)
 	switch {
 	case err != nil || g.Err != nil:
 		return firstError(err, g.Err)
-	case g.State != emptyGroup:
+	case g.State != lag.StateEmpty:
 		return kerr.NonEmptyGroup
 	}
 	return nil

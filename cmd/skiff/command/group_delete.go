@@ -52,6 +52,8 @@ func deleteGroup(ctx context.Context, admin *inspect.Admin, name string, dryRun 
 	if err := checkEmpty(ctx, admin, name); err != nil || dryRun {
 		return err
 	}
-	resp, err := admin.DeleteGroup(ctx, name)
-	return firstError(err, resp.Err)
+	return admin.RetryDial(ctx, func() error {
+		resp, err := admin.DeleteGroup(ctx, name)
+		return firstError(err, resp.Err)
+	})
 }

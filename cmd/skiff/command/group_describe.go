@@ -1,86 +1,179 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
+	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
+// groupView holds the flags of `group describe`.
+type groupView struct {
+	members, watch bool
+	interval       time.Duration
+}
+
 func (f *finder) groupDescribe() *cobra.Command {
-	members := false
+	var v groupView
 	cmd := &cobra.Command{
-		Use: "describe GROUP...", Short: "Show a group's members, their partitions, committed offsets and lag", Args: atLeastOneArg,
-		Example: "  skiff group describe readers\n  skiff group describe readers --members",
+		Use: "describe GROUP...", Short: "Show a group's lag in records and in seconds, its offsets and its members", Args: atLeastOneArg,
+		Long: `Show a group's lag, committed offsets and members. LAG is the end offset minus the committed offset, as in
+kafka-consumer-groups.sh. LAG TIME is the age of the oldest record that the group has not committed.
+
+The command needs Describe on the group and its topics. LAG TIME also needs Read on the topic.`,
+		Example: "  skiff group describe readers\n  skiff group describe readers --watch\n  skiff group describe readers --members",
 		RunE: func(cmd *cobra.Command, names []string) error {
+			switch {
+			case cmd.Flags().Changed("interval") && !v.watch:
+				return exit.Usage("pass --watch too", "--interval has no effect without --watch")
+			case v.interval < watchIntervalMin:
+				return exit.Usage("pass --interval "+watchIntervalMin.String()+" or more", "--interval %s is too short", v.interval)
+			case v.watch:
+				return f.watchGroups(cmd, names, v)
+			}
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			groups, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Group], error) { return c.DescribeGroups(ctx, names) })
+			all, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) {
+				return c.GroupMonitor(nil).Describe(ctx, names)
+			})
 			if err != nil {
 				return err
 			}
-			var failed failures
-			list := []inspect.Group{}
-			table, add := output.Rows{Head: []string{"group", "state", "topic", "partition", "committed", "end", "lag", "member", "host"}}, addGroup
-			if members {
-				table.Head = []string{"group", "type", "state", "assignor", "group epoch", "member", "member type", "member epoch", "assignment", "target"}
-				add = addMembers
+			groups, failed := splitGroups(all)
+			if len(groups) > 0 {
+				err = v.print(cmd.OutOrStdout(), f.format, groups)
 			}
-			for _, g := range groups {
-				if g.Err != nil {
-					failed.add(g.Group, g.Err, "")
-					continue
-				}
-				list = append(list, g)
-				add(&table, g)
-			}
-			return failed.report(cmd.OutOrStdout(), f.format, list, table)
+			return firstError(err, failed)
 		},
 	}
-	cmd.Flags().BoolVar(&members, "members", false, "show a row for each member, with its epoch and its current and target assignment")
+	cmd.Flags().BoolVar(&v.members, "members", false, "show a row for each member, with its lag and its assignment")
+	cmd.Flags().BoolVarP(&v.watch, "watch", "w", false, "repeat until Ctrl-C, and show whether the lag grows; -o json prints one line for each group and sample; --timeout limits each sample")
+	cmd.Flags().DurationVar(&v.interval, "interval", 2*time.Second, "time between two samples of --watch")
 	return cmd
 }
 
+// splitGroups returns the groups that were read, and an error for the others.
+func splitGroups(all []lag.Group) (groups []lag.Group, _ error) {
+	var failed failures
+	for _, g := range all {
+		if g.Err != nil {
+			failed.add(g.Group, g.Err, "")
+		} else {
+			groups = append(groups, g)
+		}
+	}
+	return groups, failed.err()
+}
+
+// print writes a summary and a table for each group.
+func (v groupView) print(w io.Writer, format output.Format, groups []lag.Group) error {
+	if !format.IsTable() {
+		return output.Print(w, format, groups, output.Rows{})
+	}
+	var tables []output.Rows
+	for _, g := range groups {
+		rows := partitionRows(g)
+		if v.members {
+			rows = memberRows(g)
+		}
+		if tables = append(tables, v.summary(g)); len(rows.Lines) > 0 {
+			tables = append(tables, rows)
+		}
+	}
+	for i, table := range tables {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		if err := output.Print(w, format, nil, table); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v groupView) summary(g lag.Group) output.Rows {
+	state := fmt.Sprintf("%s, %s protocol", g.State, g.Type)
+	if g.Protocol != "" {
+		state += ", assignor " + g.Protocol
+	}
+	if g.Epoch != nil {
+		state += fmt.Sprint(", epoch ", *g.Epoch)
+	}
+	lagText := g.LagText()
+	if v.watch && g.Trend == nil && g.Lag != nil {
+		lagText += fmt.Sprint("; the trend needs samples of ", lag.Patience)
+	}
+	table := output.Fields("group", g.Group, "state", fmt.Sprintf("%s, coordinator %d", state, g.Coordinator), "lag", lagText)
+	if v.watch {
+		table.Add("time", timestampText(g.Time.UnixMilli()))
+	}
+	d := g.Diagnosis
+	if len(d.Because) > 0 && (d.Condition != lag.Behind || d.Problem) {
+		table.Add("status", fmt.Sprintf("%s: %s", d.Condition, d.Because[0]))
+	}
+	if d.Problem && !v.watch {
+		table.Add("next", "`"+g.Command("explain group", "")+"` shows the cause and the next step")
+	}
+	for _, note := range d.Notes {
+		table.Add("note", note)
+	}
+	return table
+}
+
 // offsetText formats an offset or an epoch, and nil as "-".
-func offsetText[T int32 | int64](offset *T) string {
+func offsetText[T int | int32 | int64](offset *T) string {
 	if offset == nil {
 		return "-"
 	}
 	return fmt.Sprint(*offset)
 }
 
-// addGroup adds a row for each partition, and one for each member that has no partitions.
-func addGroup(table *output.Rows, g inspect.Group) {
-	hosts, busy := map[string]string{}, map[string]bool{}
+// partitionRows has a row for each partition, and one for each member that has no partitions.
+func partitionRows(g lag.Group) output.Rows {
+	table := output.Rows{
+		Head: []string{"topic", "partition", "committed", "end", "lag", "lag time", "member", "host", "member id"},
+		Wide: []string{"host", "member id"},
+	}
+	members := map[string]lag.Member{}
 	for _, m := range g.Members {
-		hosts[m.ID] = m.Host
+		members[m.ID] = m
 	}
 	for _, o := range g.Offsets {
-		member, host := "-", "-"
+		m, age := lag.Member{}, ""
 		if o.Member != nil {
-			member, host = *o.Member, hosts[*o.Member]
-			busy[member] = true
+			m = members[*o.Member]
 		}
-		table.Add(g.Group, g.State, o.Topic, o.Partition, offsetText(o.Committed), offsetText(o.End), offsetText(o.Lag), member, host)
+		if o.LagSeconds != nil {
+			age = lag.Age(*o.LagSeconds)
+		}
+		table.Add(o.Topic, o.Partition, offsetText(o.Committed), offsetText(o.End), offsetText(o.Lag), age, m.Label(), m.Host, m.ID)
 	}
 	for _, m := range g.Members {
-		if !busy[m.ID] {
-			table.Add(g.Group, g.State, "-", "-", "-", "-", "-", m.ID, m.Host)
+		if m.Assignment.Len() == 0 {
+			table.Add("", "", "", "", "", "", m.Label(), m.Host, m.ID)
 		}
 	}
-	if len(g.Members)+len(g.Offsets) == 0 {
-		table.Add(g.Group, g.State, "-", "-", "-", "-", "-", "-", "-")
-	}
+	return table
 }
 
-// addMembers adds a row for each member.
-func addMembers(table *output.Rows, g inspect.Group) {
+// memberRows has a row for each member.
+func memberRows(g lag.Group) output.Rows {
+	table := output.Rows{
+		Head: []string{"member", "host", "client id", "type", "epoch", "lag", "assignment", "target", "member id"},
+		Wide: []string{"client id", "epoch", "target", "member id"},
+	}
 	for _, m := range g.Members {
-		table.Add(g.Group, g.Type, g.State, g.Protocol, offsetText(g.Epoch), m.ID, m.Type, offsetText(m.Epoch), m.Assignment, m.Target)
+		table.Add(m.Label(), m.Host, m.ClientID, m.Type, offsetText(m.Epoch), offsetText(m.Lag), m.Assignment, m.Target, m.ID)
+		if m.Target != nil && m.Target.String() != m.Assignment.String() {
+			table.Note("moving to " + cmp.Or(m.Target.String(), "no partitions"))
+		}
 	}
-	if len(g.Members) == 0 {
-		table.Add(g.Group, g.Type, g.State, g.Protocol, offsetText(g.Epoch), "", "", "", "", "")
-	}
+	return table
 }

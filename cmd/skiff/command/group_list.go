@@ -1,27 +1,34 @@
 package command
 
 import (
-	"cmp"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
 func (f *finder) groupList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List consumer groups", Args: noArgs,
+		Use: "list", Short: "List consumer groups with their total lag in records", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedGroup], error) { return c.Groups(ctx) })
+			groups, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) { return c.GroupMonitor(nil).List(ctx) })
 			if err != nil {
 				return err
 			}
-			table := output.Rows{Head: []string{"group", "type", "state", "protocol type", "coordinator"}}
-			for _, g := range list {
-				table.Add(g.Group, g.Type, g.State, cmp.Or(g.ProtocolType, "-"), g.Coordinator)
+			list := []lag.Summary{}
+			table := output.Rows{
+				Head: []string{"group", "type", "state", "members", "lag", "protocol type", "coordinator", "topics"},
+				Wide: []string{"protocol type", "coordinator"},
+			}
+			for _, g := range groups {
+				s := g.Summary("")
+				list = append(list, s)
+				table.Add(s.Group, s.Type, s.State, offsetText(s.Members), offsetText(s.Lag), s.ProtocolType, s.Coordinator, strings.Join(s.Topics, " "))
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},

@@ -179,7 +179,10 @@ func resetGroup(ctx context.Context, admin *inspect.Admin, r reset) ([]movedOffs
 	var committed kadm.OffsetResponses
 	err := checkEmpty(ctx, admin, r.group)
 	if err == nil {
-		committed, err = admin.FetchOffsets(ctx, r.group)
+		err = admin.RetryDial(ctx, func() (err error) {
+			committed, err = admin.FetchOffsets(ctx, r.group)
+			return err
+		})
 	}
 	if err != nil && (!r.create || len(r.named) == 0 || !errors.Is(err, kerr.GroupIDNotFound)) {
 		return nil, err

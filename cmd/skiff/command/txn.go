@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -42,7 +41,7 @@ func (f *finder) txnList() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil,
-		"list only ids in these `STATES`: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort or Blocked")
+		"list only ids in these `STATES`, in any case: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort or Blocked")
 	return cmd
 }
 
@@ -61,7 +60,10 @@ func (f *finder) txnDescribe() *cobra.Command {
 			}
 			var failed failures
 			list := []inspect.Transaction{}
-			table := output.Rows{Head: []string{"transactional id", "state", "producer id", "epoch", "timeout", "started", "coordinator", "partitions"}}
+			table := output.Rows{
+				Head: []string{"transactional id", "state", "producer id", "epoch", "timeout", "started", "coordinator", "partitions"},
+				Wide: []string{"producer id", "epoch", "coordinator"},
+			}
 			for _, t := range all {
 				if t.Err != nil {
 					failed.add(t.TransactionalID, t.Err, "")
@@ -73,7 +75,7 @@ func (f *finder) txnDescribe() *cobra.Command {
 					started = timestampText(*t.StartMs)
 				}
 				table.Add(t.TransactionalID, t.State, t.ProducerID, t.ProducerEpoch, time.Duration(t.TimeoutMs)*time.Millisecond, started,
-					t.Coordinator, cmp.Or(strings.Join(t.Partitions, ","), "-"))
+					t.Coordinator, strings.Join(t.Partitions, " "))
 			}
 			return failed.report(cmd.OutOrStdout(), f.format, list, table)
 		},
@@ -107,7 +109,10 @@ transactional ids.`,
 
 // openTransactionTable names the first column after what happens to the transactions.
 func openTransactionTable(first string, list ...inspect.OpenTransaction) output.Rows {
-	table := output.Rows{Head: []string{first, "start offset", "producer id", "epoch", "last write", "transactional id", "coordinator has"}}
+	table := output.Rows{
+		Head: []string{first, "start offset", "producer id", "epoch", "last write", "transactional id", "coordinator has"},
+		Wide: []string{"producer id", "epoch", "last write"},
+	}
 	for _, t := range list {
 		id, state := "-", "-"
 		if t.Owner != nil {

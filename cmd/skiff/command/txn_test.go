@@ -126,6 +126,7 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		live := begin(t, c, "live", 0)
 		checkDoctor(t, c, "", "")
 		expectExit(t, f.txnDescribe(), "live", exit.CodeOK, "orders-0")
+		expectExit(t, f.txnList(), "--state ongoing,PREPAREABORT", exit.CodeOK, "live")
 		expectExit(t, f.txnList(), "--state Open", exit.CodeUsage, `"Open" is not a state`)
 
 		c.Crash(c.Broker(1))

@@ -1,0 +1,355 @@
+package lag
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
+)
+
+// lateAfter is the wait of a record that makes a group stuck or slow. It is longer than the commit interval of Kafka
+// Streams, 30 s. It is also the default session timeout, so a member that has crashed is gone by then.
+const lateAfter = 45 * time.Second
+
+// Condition is the result of a diagnosis in a word or two.
+type Condition string
+
+// The conditions.
+const (
+	Healthy Condition = "healthy"
+	// Behind means that more samples are needed to tell a stuck group from a slow or a healthy one.
+	Behind         Condition = "behind"
+	CatchingUp     Condition = "catching up"
+	Slow           Condition = "slow"
+	Stuck          Condition = "stuck"
+	Rebalancing    Condition = "rebalancing"
+	WithoutMembers Condition = "without members"
+	// OutOfRange means that a committed offset is outside its partition's log.
+	OutOfRange Condition = "out of range"
+	// Unknown is the condition of a group that could not be read.
+	Unknown Condition = "unknown"
+)
+
+// Diagnosis says how a group is doing, why, and what to do.
+type Diagnosis struct {
+	Condition Condition `json:"condition"`
+	// Problem reports whether the group needs attention.
+	Problem bool `json:"problem"`
+	// Provisional reports whether the samples span too little time for a final result.
+	Provisional bool `json:"provisional"`
+	// Because lists the causes, most important first, and Needs the next steps.
+	Because []string `json:"because"`
+	Needs   []string `json:"needs"`
+	// Notes are facts that need no action.
+	Notes []string `json:"notes"`
+	// Command is the first command to type, or "".
+	Command string `json:"command"`
+}
+
+// finding is one cause with its next step, which may be empty.
+type finding struct {
+	condition           Condition
+	cause, fix, command string
+	harmless            bool
+}
+
+// add records a finding. The first one that is a problem sets the condition, or else the first of all.
+func (d *Diagnosis) add(f finding) {
+	at := len(d.Because)
+	if at == 0 || !d.Problem && !f.harmless {
+		at, d.Condition, d.Problem, d.Command = 0, f.condition, !f.harmless, f.command
+	}
+	d.Because = slices.Insert(d.Because, at, f.cause)
+	if f.fix != "" && !slices.Contains(d.Needs, f.fix) {
+		d.Needs = append(d.Needs, f.fix)
+	}
+}
+
+// Diagnose sets the lags in seconds and the diagnosis.
+func (g *Group) Diagnose() {
+	g.setSeconds()
+	g.Diagnosis = Diagnosis{Condition: Healthy, Because: []string{}, Needs: []string{}, Notes: []string{}}
+	g.checkLeaders()
+	switch {
+	case g.State == StateEmpty && !g.commitsWithoutMembers():
+		g.checkEmpty()
+	case g.State != StateEmpty && g.State != stateStable:
+		g.checkRebalance()
+	default:
+		if g.checkStuck(); !g.Diagnosis.Problem {
+			g.checkPace()
+		}
+	}
+	g.checkRanges()
+	g.addNotes()
+}
+
+func (g *Group) setSeconds() {
+	known := false // a maximum of 0 is true only if no partition has an unknown age
+	for i := range g.Offsets {
+		o := &g.Offsets[i]
+		switch {
+		case o.Next != nil && !o.Next.Time.IsZero():
+			o.LagSeconds = new(round(max(g.Time.Sub(o.Next.Time).Seconds(), 0)))
+		case o.Next != nil || o.Lag != nil && *o.Lag <= 0:
+			o.LagSeconds = new(0.0)
+		default:
+			continue
+		}
+		if known = known || o.Next != nil; g.LagSeconds == nil || *o.LagSeconds > *g.LagSeconds {
+			g.LagSeconds = o.LagSeconds
+		}
+	}
+	if g.Lag != nil && *g.Lag > 0 && !known {
+		g.LagSeconds = nil
+	}
+}
+
+// where returns the partitions that match.
+func (g *Group) where(match func(o *Offset) bool) (list []*Offset) {
+	for i := range g.Offsets {
+		if match(&g.Offsets[i]) {
+			list = append(list, &g.Offsets[i])
+		}
+	}
+	return list
+}
+
+func mark(list []*Offset, c Condition) {
+	for _, o := range list {
+		o.Condition = cmp.Or(o.Condition, c)
+	}
+}
+
+func (g *Group) checkLeaders() {
+	offline := g.where(func(o *Offset) bool { return o.Offline && o.consumed })
+	if len(offline) == 0 || g.State == StateEmpty {
+		return
+	}
+	mark(offline, Stuck)
+	command := "skiff explain " + offline[0].Name()
+	g.Diagnosis.add(finding{
+		condition: Stuck, cause: "there is no leader for " + partitionNames(offline),
+		fix: "`" + command + "` says what the partition needs", command: command,
+	})
+}
+
+// commitsWithoutMembers reports whether clients that assign partitions themselves, such as Flink, use the group.
+func (g *Group) commitsWithoutMembers() bool {
+	return g.ProtocolType == "" && g.totals[len(g.totals)-1].committed > g.totals[0].committed
+}
+
+func (g *Group) checkEmpty() {
+	waiting := g.where((*Offset).waits)
+	if len(waiting) == 0 {
+		g.Diagnosis.add(finding{condition: WithoutMembers, cause: "no consumer is running, and no record is waiting", harmless: true})
+		return
+	}
+	g.Diagnosis.Provisional = g.ProtocolType == "" && g.Trend == nil
+	g.Diagnosis.add(finding{
+		condition: WithoutMembers, cause: "no consumer is running, and the lag is " + count(*g.Lag, "record"),
+		fix: "start the group's consumers; if the group is no longer used, run `" + g.Command("group delete", "") + "`",
+	})
+}
+
+// isStuck reports whether a record has waited too long without a commit. The record's timestamp counts only until the
+// samples have shown progress, because a consumer that works through old records commits at its usual interval.
+func (g *Group) isStuck(o *Offset) bool {
+	still := o.StillAt(g.Time)
+	return o.waits() && (still >= lateAfter || still >= Patience && !o.moved && o.age() >= lateAfter)
+}
+
+func (g *Group) checkStuck() {
+	stuck := g.where(g.isStuck)
+	mark(stuck, Stuck)
+	var held, unowned []*Offset
+	owned := map[string][]*Offset{}
+	for _, o := range stuck {
+		switch {
+		case o.Member == nil && len(g.Members) > 0:
+			unowned = append(unowned, o)
+		case o.isHeld():
+			held = append(held, o)
+		case o.Member == nil:
+			owned[""] = append(owned[""], o)
+		default:
+			owned[*o.Member] = append(owned[*o.Member], o)
+		}
+	}
+	if len(held) > 0 {
+		g.Diagnosis.add(heldFinding(held))
+	}
+	if len(unowned) > 0 {
+		g.Diagnosis.add(finding{
+			condition: Stuck, cause: "no member owns " + partitionNames(unowned),
+			fix: "the group's leader assigns new partitions within metadata.max.age.ms, 5 minutes by default; restart a consumer to assign them now",
+		})
+	}
+	if list := owned[""]; len(list) > 0 {
+		g.Diagnosis.add(g.stuckFinding("the application", list, true))
+	}
+	stuckMembers := slices.DeleteFunc(slices.Clone(g.Members), func(m Member) bool { return owned[m.ID] == nil })
+	for i, m := range stuckMembers {
+		if i == namesMax {
+			g.Diagnosis.add(finding{condition: Stuck, cause: "the same holds for " + count(len(stuckMembers)-i, "more member")})
+			break
+		}
+		reading := g.where(func(o *Offset) bool { return o.Member != nil && *o.Member == m.ID && o.waits() && !g.isStuck(o) })
+		g.Diagnosis.add(g.stuckFinding(m.name(), owned[m.ID], len(reading) > 0))
+	}
+}
+
+func heldFinding(held []*Offset) finding {
+	return finding{
+		condition: Stuck, command: "skiff txn list --state Ongoing",
+		cause: fmt.Sprintf("an open transaction blocks read_committed consumers of %s; in %s it starts at offset %d", partitionNames(held), held[0].Name(), held[0].Stable),
+		fix: "the producer must commit or abort, or reach its transaction.timeout.ms; `skiff txn list --state Ongoing` shows the open transactions, " +
+			"and `skiff txn hanging " + held[0].Topic + "` those that no coordinator will end",
+	}
+}
+
+// stuckFinding describes the stuck partitions of one member. If its other partitions move, a record is the likely cause.
+func (g *Group) stuckFinding(who string, list []*Offset, othersMove bool) finding {
+	o := list[0]
+	next := max(*o.Committed, o.Start)
+	f := finding{
+		condition: Stuck, command: fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1", o.Topic, o.Partition, next),
+		cause: fmt.Sprintf("%s has not committed %s for at least %s", who, partitionNames(list), Age(o.StillAt(g.Time).Round(time.Second).Seconds())),
+	}
+	f.fix = "read the consumer's log, and restart it if it hangs"
+	if othersMove {
+		f.fix = "check whether the consumer has paused the partition or retries a record"
+	}
+	f.fix += "; `" + f.command + "` shows the next record"
+	return f
+}
+
+// checkPace examines a group that is not stuck. It measures the lag in seconds of writes, because timestamps can be old.
+func (g *Group) checkPace() {
+	d, t, waiting := &g.Diagnosis, g.Trend, g.totals[len(g.totals)-1].waiting
+	old := g.where(func(o *Offset) bool { return o.waits() && (o.LagSeconds == nil || o.age() >= Patience) })
+	if len(old) == 0 {
+		return
+	}
+	unproven := t == nil || slices.ContainsFunc(old, func(o *Offset) bool { return !o.moved })
+	lasting := !slices.ContainsFunc(g.totals, func(t total) bool { return t.waiting == 0 })
+	far := lasting && t != nil && float64(waiting) >= t.Written*lateAfter.Seconds()
+	switch {
+	case far && t.Direction == Shrinking:
+		d.Provisional = unproven
+		d.add(finding{
+			condition: CatchingUp, harmless: true,
+			cause: fmt.Sprintf("%s; at that pace the lag is gone in %s", g.pace(), Age(float64(waiting)/max(t.Committed-t.Written, 0.001))),
+		})
+	case far && !unproven:
+		g.addSlow()
+	case unproven || lasting && t.Direction == Growing:
+		command := g.Command("explain group", "")
+		d.Provisional = true
+		d.add(finding{
+			condition: Behind, command: command, harmless: !slices.ContainsFunc(old, func(o *Offset) bool { return o.age() >= lateAfter }),
+			cause: "records are waiting in " + partitionNames(old),
+			fix:   "`" + command + "` watches the group, and says whether it is stuck or slow",
+		})
+	}
+}
+
+func (g *Group) pace() string {
+	return fmt.Sprintf("the group commits %s records a second, and producers write %s", rate(g.Trend.Committed), rate(g.Trend.Written))
+}
+
+func (g *Group) addSlow() {
+	f := finding{condition: Slow, cause: g.pace(), command: g.Command("group describe", "--watch"), fix: "make the consumers faster, or add more"}
+	if len(g.Members) == 0 {
+		g.Diagnosis.add(f)
+		return
+	}
+	lagOf := func(m Member) int64 { return Offset{Lag: m.Lag}.Behind() }
+	worst := slices.MaxFunc(g.Members, func(a, b Member) int { return cmp.Compare(lagOf(a), lagOf(b)) })
+	f.cause += fmt.Sprintf("; %s has %d%% of the lag", worst.name(), 100*lagOf(worst)/max(*g.Lag, 1))
+	f.fix = "start more consumers, or make them faster; " + worst.name() + " has " + count(worst.Assignment.Len(), "partition") + " to share"
+	if worst.Assignment.Len() <= 1 {
+		f.fix = "make the consumer faster, or spread the keys over more partitions; more consumers cannot share its only partition"
+	}
+	g.Diagnosis.add(f)
+}
+
+func (g *Group) checkRanges() {
+	command := g.Command("group reset", "--to-earliest --dry-run")
+	const fix = "a consumer continues where its auto.offset.reset says, and `latest` skips all waiting records; to choose the position, stop the consumers and run "
+	if below := g.where(func(o *Offset) bool { return o.Behind() > 0 && *o.Committed < o.Start }); len(below) > 0 {
+		mark(below, OutOfRange)
+		o := below[0]
+		g.Diagnosis.add(finding{
+			condition: OutOfRange, fix: fix + "`" + command + "`", command: command,
+			cause: fmt.Sprintf("records of %s were deleted before the group committed them; %s starts at offset %d, and the committed offset is %d",
+				partitionNames(below), o.Name(), o.Start, *o.Committed),
+		})
+	}
+	if above := g.where(func(o *Offset) bool { return o.Lag != nil && *o.Lag < 0 }); len(above) > 0 {
+		mark(above, OutOfRange)
+		o := above[0]
+		g.Diagnosis.add(finding{
+			condition: OutOfRange, fix: fix + "`" + command + "`", command: command,
+			cause: fmt.Sprintf("the group has committed beyond the end of %s; %s ends at offset %d, and the committed offset is %d",
+				partitionNames(above), o.Name(), *o.End, *o.Committed),
+		})
+	}
+}
+
+func (g *Group) addNotes() {
+	note := func(format string, match func(*Offset) bool) {
+		if list := g.where(match); len(list) > 0 {
+			g.Diagnosis.Notes = append(g.Diagnosis.Notes, fmt.Sprintf(format, partitionNames(list)))
+		}
+	}
+	note("the lag leaves out %s, where the group has not committed yet", func(o *Offset) bool { return o.Committed == nil && o.Member != nil && o.End != nil && *o.End > 0 })
+	note("the lag leaves out %s, because no leader has reported the end offset", func(o *Offset) bool { return o.Committed != nil && o.End == nil })
+	note("the lag includes %s, although no member subscribes to the topic", func(o *Offset) bool { return !o.consumed && o.Behind() > 0 })
+	note("the lag of %s has no record to read, only transaction markers or aborted or deleted records", func(o *Offset) bool { return o.Next != nil && o.Next.Time.IsZero() })
+	if hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Subscribed())), g.Reads); len(hidden) > 0 {
+		g.Diagnosis.Notes = append(g.Diagnosis.Notes, "members subscribe to "+some(hidden)+", but no such topic exists, or this user may not describe it")
+	}
+}
+
+// Headline returns for example "is stuck".
+func (d Diagnosis) Headline() string {
+	switch d.Condition { //nolint:exhaustive // the others are adjectives
+	case WithoutMembers:
+		return "has no members"
+	case OutOfRange:
+		return "has an offset out of range"
+	}
+	return "is " + string(d.Condition)
+}
+
+// LagText returns for example "1,200 records and 3m20s, growing by 12/s".
+func (g Group) LagText() string {
+	if g.Lag == nil {
+		return "unknown"
+	}
+	text := count(*g.Lag, "record")
+	if g.LagSeconds != nil && *g.Lag > 0 {
+		text += " and " + Age(*g.LagSeconds)
+	}
+	if g.Trend != nil {
+		text += ", " + g.Trend.String()
+	}
+	return text
+}
+
+// Explanation returns the diagnosis in the form of `skiff explain`.
+func (g Group) Explanation() explain.Explanation {
+	d := g.Diagnosis
+	e := explain.Explanation{
+		Subject: "group " + g.Group, State: fmt.Sprintf("%s; the lag is %s", d.Condition, g.LagText()), Healthy: !d.Problem,
+		Because: append(slices.Clone(d.Because), d.Notes...), Needs: d.Needs, Story: []string{},
+	}
+	for _, event := range g.Story {
+		e.Story = append(e.Story, event.Time.UTC().Format(time.RFC3339)+": "+event.Text)
+	}
+	return e
+}
