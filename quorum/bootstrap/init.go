@@ -42,8 +42,23 @@ type Options struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Progress, if set, receives progress messages.
 	Progress func(line string)
+	// Advance, if set, receives how far each phase has come. It may be called concurrently.
+	Advance func(Phase)
 	// AttemptTimeout limits one request. The default is 5 s. Requests that make a node read a snapshot get more time.
 	AttemptTimeout time.Duration
+}
+
+// Phase is the progress of one part of an init, a restore or a recovery.
+type Phase struct {
+	Name string
+	// Done and Total count in Unit, which is "bytes" or "nodes".
+	Done, Total int64
+	Unit        string
+}
+
+// advance reports that a phase has finished done of total nodes.
+func (f *flow) advance(name string, done, total int) {
+	f.opts.Advance(Phase{Name: name, Done: int64(done), Total: int64(total), Unit: "nodes"})
 }
 
 // Result describes the resulting quorum.
@@ -136,6 +151,9 @@ func newFlow(voters []Voter, opts Options) *flow {
 	sorted := slices.Clone(voters)
 	slices.SortFunc(sorted, func(a, b Voter) int { return int(a.NodeID) - int(b.NodeID) })
 	opts.Progress = oneAtATime(opts.Progress)
+	if opts.Advance == nil {
+		opts.Advance = func(Phase) {}
+	}
 	if opts.AttemptTimeout <= 0 {
 		opts.AttemptTimeout = 5 * time.Second
 	}
@@ -203,10 +221,11 @@ func addressesOf(voters []Voter) []string {
 
 // prepareAll stores the plan on every voter that has not committed it.
 func (f *flow) prepareAll(ctx context.Context) error {
-	for _, v := range f.voters {
+	for i, v := range f.voters {
 		if f.formatted(v) {
 			continue
 		}
+		f.advance("preparing", i, len(f.voters))
 		f.opts.Progress(fmt.Sprintf("preparing node %d at %s", v.NodeID, v.Address))
 		resp, err := callWithin(ctx, &f.nodes, f.stepTimeout(), v.Address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.PrepareResponse, error) {
 			return c.Prepare(ctx, &quorumv1.PrepareRequest{Plan: f.plan})
@@ -218,6 +237,7 @@ func (f *flow) prepareAll(ctx context.Context) error {
 			return exit.Refused("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal())
 		}
 	}
+	f.advance("preparing", len(f.voters), len(f.voters))
 	return nil
 }
 
@@ -229,7 +249,8 @@ func (f *flow) commitAll(ctx context.Context) error {
 // commitOn commits the plan on the given voters. It continues after a failure, because a majority is enough to serve.
 func (f *flow) commitOn(ctx context.Context, voters []Voter) error {
 	var errs []error
-	for _, v := range voters {
+	for i, v := range voters {
+		f.advance("committing", i, len(voters))
 		f.opts.Progress(fmt.Sprintf("committing on node %d at %s", v.NodeID, v.Address))
 		resp, err := callWithin(ctx, &f.nodes, f.stepTimeout(), v.Address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.CommitResponse, error) {
 			return c.Commit(ctx, &quorumv1.CommitRequest{PlanId: f.plan.GetPlanId()})

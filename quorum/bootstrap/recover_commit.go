@@ -97,7 +97,8 @@ func (f *recoverFlow) prepareRecovery(ctx context.Context, report []byte) error 
 	if i := slices.IndexFunc(voters, func(v Voter) bool { return v.NodeID == f.rolledBackLeader }); f.rolledBack && i >= 0 {
 		voters = append(slices.Delete(voters, i, i+1), f.voters[i])
 	}
-	for _, v := range voters {
+	for i, v := range voters {
+		f.advance("preparing", i, len(voters))
 		f.opts.Progress(fmt.Sprintf("preparing node %d at %s", v.NodeID, v.Address))
 		refusal, err := f.prepareVoter(ctx, v, &quorumv1.PrepareRecoveryRequest{Plan: f.plan, Report: report})
 		if err != nil {
@@ -107,6 +108,7 @@ func (f *recoverFlow) prepareRecovery(ctx context.Context, report []byte) error 
 			return exit.Refused("nothing was changed; run `skiff doctor`", "node %d at %s rejected the recovery: %s", v.NodeID, v.Address, refusal)
 		}
 	}
+	f.advance("preparing", len(voters), len(voters))
 	return nil
 }
 

@@ -20,8 +20,6 @@ const (
 	stagePartBytes = 256 << 10
 	// stageStall is how long a node may take to accept a message or to verify the snapshot.
 	stageStall = 2 * time.Minute
-	// progressEvery is the time between progress messages.
-	progressEvery = time.Second
 )
 
 // measured is a writer that computes size and checksum.
@@ -77,8 +75,8 @@ func (f *flow) send(ctx context.Context, v Voter, watch *time.Timer) (refusal st
 	if err != nil {
 		return "", err
 	}
-	parts := &stageWriter{stream: stream, watch: watch, total: f.restore.snapshot.GetSizeBytes(), reported: time.Now(), report: func(percent int64) {
-		f.opts.Progress(fmt.Sprintf("uploading the snapshot to node %d at %s: %d%% of %d bytes", v.NodeID, v.Address, percent, f.restore.snapshot.GetSizeBytes()))
+	parts := &stageWriter{stream: stream, watch: watch, report: func(sent int64) {
+		f.opts.Advance(Phase{Name: fmt.Sprint("uploading to node ", v.NodeID), Done: sent, Total: f.restore.snapshot.GetSizeBytes(), Unit: "bytes"})
 	}}
 	first := &quorumv1.StageSnapshotRequest{PlanId: f.plan.GetPlanId(), Snapshot: f.plan.GetSnapshot(), Recovery: f.restore.inPlace}
 	err = stream.Send(first)
@@ -99,10 +97,9 @@ type stageWriter struct {
 	stream interface {
 		Send(*quorumv1.StageSnapshotRequest) error
 	}
-	watch       *time.Timer
-	sent, total int64
-	reported    time.Time
-	report      func(percent int64)
+	watch  *time.Timer
+	sent   int64
+	report func(sent int64)
 }
 
 // Write sends p as parts of at most stagePartBytes.
@@ -114,10 +111,7 @@ func (w *stageWriter) Write(p []byte) (n int, err error) {
 		}
 		w.watch.Reset(stageStall)
 		n, p, w.sent = n+len(part), p[len(part):], w.sent+int64(len(part))
-		if time.Since(w.reported) >= progressEvery {
-			w.reported = time.Now()
-			w.report(w.sent * 100 / w.total)
-		}
+		w.report(w.sent)
 	}
 	return n, nil
 }

@@ -58,11 +58,13 @@ It needs Describe on the cluster. With only --bootstrap-server, it also needs De
 	}
 }
 
-// awaitBroker returns the broker once it is in sync. It prints each new obstacle. An error of the first read ends the
+// awaitBroker returns the broker once it is in sync. It shows its progress. An error of the first read ends the
 // command, because the address or the credentials are probably wrong.
 //
 // It also waits for a new heartbeat, because a machine that was just reset stays in its ISRs until its session ends.
 func (f *finder) awaitBroker(ctx context.Context, id int32) (none inspect.Broker, _ error) {
+	progress := output.ProgressOf(f.stderr)
+	defer progress.Clear()
 	obstacle, firstHeardMs := "", int64(0)
 	for {
 		r, err := f.readiness(ctx, id)
@@ -76,9 +78,13 @@ func (f *finder) awaitBroker(ctx context.Context, id int32) (none inspect.Broker
 			}
 			err = cmp.Or(r.Obstacle, errNoHeartbeat)
 		}
-		if err.Error() != obstacle && (ctx.Err() == nil || obstacle == "") {
+		if ctx.Err() == nil || obstacle == "" {
 			obstacle = err.Error()
-			fmt.Fprintln(f.stderr, "waiting:", obstacle)
+			task := output.Task{Name: "waiting", Detail: obstacle}
+			if b := r.Broker; b.Replicas > 0 {
+				task.Done, task.Total, task.Unit = int64(b.Replicas-b.OutOfISR), int64(b.Replicas), "replicas in sync"
+			}
+			progress.Update(task)
 		}
 		if !sleep.For(ctx, brokerWaitInterval) {
 			return none, &exit.Error{

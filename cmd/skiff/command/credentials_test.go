@@ -24,7 +24,8 @@ func TestCommandsDialInOnePlace(t *testing.T) {
 		case strings.HasSuffix(path, "_test.go"):
 		case ownClient.MatchString(text) != (path == "credentials.go"):
 			t.Errorf("%s: credentials.go must make all clients; use dialQuorum or withAdmin", path)
-		case strings.Contains(text, "bootstrap.Options") && !strings.Contains(text, ".quorumTLS()") && !strings.Contains(text, ".initQuorum("):
+		case strings.Contains(text, "bootstrap.Options") && !strings.Contains(text, ".quorumTLS()") && !strings.Contains(text, ".initQuorum(") &&
+			!strings.Contains(text, ".bootstrapOptions("):
 			t.Errorf("%s: set bootstrap.Options.TLS from quorumTLS", path)
 		}
 	}

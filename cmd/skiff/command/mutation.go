@@ -104,6 +104,9 @@ func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
 
 // send returns the result of a mutation or of its dry run.
 func (f *finder) send(cmd *cobra.Command, what mutation, dryRun bool) (out outcome, err error) {
+	progress := output.ProgressOf(cmd.ErrOrStderr())
+	defer progress.Clear()
+	progress.Update(output.Task{Name: what.verb}) // even a drain is a single request, so only its duration is known
 	if what.sendViaBroker != nil && f.onlyBrokers() {
 		err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) (err error) {
 			out, err = what.sendViaBroker(ctx, viaBroker{admin.Kafka}, dryRun)

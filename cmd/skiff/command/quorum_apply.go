@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -113,6 +112,8 @@ func (a *applying) addresses() (list []string, err error) {
 // awaitNodes reports whether the quorum exists. It returns false only if every address has responded, because any node
 // may have the metadata.
 func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
+	progress := output.ProgressOf(a.f.stderr)
+	defer progress.Clear()
 	for reported := ""; ; {
 		asking, cancel := context.WithTimeout(ctx, nodeTimeout)
 		running, silent, err := classifyNodes(inspect.FetchNodeStatuses(asking, a.client.QuorumStatus, a.f.controllers), a.clusterID)
@@ -122,7 +123,8 @@ func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
 		}
 		if waiting := strings.Join(silent, ", "); waiting != reported && (ctx.Err() == nil || reported == "") {
 			reported = waiting
-			fmt.Fprintln(a.f.stderr, "waiting for", config.Printable(waiting))
+			total := int64(len(a.f.controllers))
+			progress.Update(output.Task{Name: "starting", Done: total - int64(len(silent)), Total: total, Unit: "nodes", Detail: "waiting for " + waiting})
 		}
 		if !awaitNextPoll(ctx) {
 			return false, exit.Failed("start the nodes and repeat the command", "no response from %s; nothing was changed", reported)
@@ -244,7 +246,9 @@ func (a *applying) responds(ctx context.Context, v bootstrap.Voter) bool {
 }
 
 func (a *applying) awaitStart(ctx context.Context, v bootstrap.Voter) error {
-	fmt.Fprintf(a.f.stderr, "waiting for node %d at %s\n", v.NodeID, v.Address)
+	progress := output.ProgressOf(a.f.stderr)
+	defer progress.Clear()
+	progress.Update(output.Task{Name: "starting", Detail: fmt.Sprintf("waiting for node %d at %s", v.NodeID, v.Address)})
 	for awaitNextPoll(ctx) {
 		if a.responds(ctx, v) {
 			return nil
@@ -267,7 +271,10 @@ func (a *applying) execute(ctx context.Context, changes ...*quorumChange) error 
 			return err
 		}
 	}
-	for _, c := range changes {
+	for i, c := range changes {
+		if len(changes) > 1 { // await clears this task too
+			output.ProgressOf(a.f.stderr).Update(output.Task{Name: "applying", Done: int64(i), Total: int64(len(changes)), Unit: "changes"})
+		}
 		if err := c.await(ctx); err != nil {
 			return err
 		}

@@ -228,7 +228,7 @@ have lost.`,
 				return err
 			}
 			defer c.Close()
-			status, err := awaitReports(ctx, c, wait)
+			status, err := awaitReports(ctx, c, wait, output.ProgressOf(f.stderr))
 			if err != nil {
 				return err
 			}
@@ -247,7 +247,9 @@ have lost.`,
 }
 
 // awaitReports returns the current status. If wait is set, it polls until no partition is waiting or ctx is done.
-func awaitReports(ctx context.Context, c *client.Client, wait bool) (awaitingStatus, error) {
+func awaitReports(ctx context.Context, c *client.Client, wait bool, progress *output.Progress) (awaitingStatus, error) {
+	defer progress.Clear()
+	task := output.Task{Name: "electing leaders", Unit: "partitions"}
 	ticker := time.NewTicker(awaitingPoll)
 	defer ticker.Stop()
 	var last *awaitingStatus
@@ -262,6 +264,9 @@ func awaitReports(ctx context.Context, c *client.Client, wait bool) (awaitingSta
 			return status, nil
 		}
 		last = &status
+		task.Total = max(task.Total, int64(status.Awaiting))
+		task.Done = task.Total - int64(status.Awaiting)
+		progress.Update(task)
 		select {
 		case <-ctx.Done():
 			return status, nil

@@ -83,11 +83,13 @@ func (q *quorumChange) send(ctx context.Context) (err error) {
 
 // await waits until the change is done, and prints its progress.
 func (q *quorumChange) await(ctx context.Context) (err error) {
-	id := q.req.GetNodeId()
+	id, progress := q.req.GetNodeId(), output.ProgressOf(q.f.stderr)
+	defer progress.Clear()
+	show := func(waiting string) { progress.Update(output.Task{Name: fmt.Sprint("node ", id), Detail: waiting}) }
 	explain := sync.OnceFunc(func() { fmt.Fprintln(q.f.stderr, "the change is recorded; Ctrl-C ends only the wait") })
 	q.resp.After, err = q.client.AwaitQuorumChange(ctx, id, q.resp, func(waiting string) {
 		explain()
-		fmt.Fprintf(q.f.stderr, "node %d: %s\n", id, config.Printable(waiting))
+		show(waiting)
 	})
 	if err != nil {
 		return q.exitError(err)
@@ -95,7 +97,7 @@ func (q *quorumChange) await(ctx context.Context) (err error) {
 	for _, m := range q.resp.GetAfter().GetMembers() {
 		if bytes.Equal(m.GetDirectoryId(), q.resp.GetDirectoryId()) {
 			q.awaitReady(ctx, m.GetAddress())
-			q.awaitHistory(ctx, m.GetAddress())
+			q.awaitHistory(ctx, m.GetAddress(), show)
 		}
 	}
 	return nil
@@ -114,17 +116,15 @@ func (q *quorumChange) awaitReady(ctx context.Context, address string) {
 
 // awaitHistory waits while a new voter copies the history, because the operator may stop the next old node after this
 // command. The change itself is done, so neither a failed request nor a timeout is an error.
-func (q *quorumChange) awaitHistory(ctx context.Context, address string) {
+func (q *quorumChange) awaitHistory(ctx context.Context, address string, show func(waiting string)) {
 	copying := func() bool {
 		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 		defer cancel()
 		status, err := q.client.QuorumStatus(ctx, address)
 		return err == nil && status.GetCopyingHistory()
 	}
-	for first := true; copying() && awaitNextPoll(ctx); first = false {
-		if first {
-			fmt.Fprintf(q.f.stderr, "node %d: it votes, and is still copying the history\n", q.req.GetNodeId())
-		}
+	for copying() && awaitNextPoll(ctx) {
+		show("it votes, and is still copying the history")
 	}
 }
 

@@ -84,13 +84,16 @@ func (r *recovering) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	options := bootstrap.Options{ClusterID: r.clusterID, Progress: r.note}
-	if options.TLS, err = r.f.quorumTLS(); err != nil {
+	progress := output.ProgressOf(r.stderr)
+	defer progress.Clear()
+	options, err := r.f.bootstrapOptions(r.clusterID, progress)
+	if err != nil {
 		return err
 	}
 	if r.abandon {
 		return r.cancel(ctx, voters, options)
 	}
+	progress.Update(output.Task{Name: "recovering"})
 	request := bootstrap.Recovery{Lost: r.lost, Controllers: r.f.knownControllers(), AskBroker: r.f.askBroker, DryRun: r.dryRun}
 	for _, dir := range r.witnesses {
 		if !isDirectory(dir) { // a snapshot may contain entries that were never committed
@@ -112,6 +115,7 @@ func (r *recovering) run(ctx context.Context) error {
 	if !r.dryRun {
 		r.f.adviseDenials(ctx, r.stderr, done.Report.FormerNodes, voters)
 	}
+	progress.Clear()
 	return r.finish(ctx, done)
 }
 
@@ -177,6 +181,9 @@ func (r *recovering) activate(ctx context.Context, done bootstrap.Recovered) (co
 		return false, err
 	}
 	defer c.Close()
+	progress := output.ProgressOf(r.stderr)
+	defer progress.Clear()
+	progress.Update(output.Task{Name: "electing a controller"})
 	active, err := c.ActiveStatus(ctx)
 	if err != nil {
 		return false, exit.Failed("run `skiff doctor`", "the quorum is recovered, but: %v", err)

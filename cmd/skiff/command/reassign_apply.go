@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -18,22 +19,31 @@ import (
 const planBytesMax = 64 << 20
 
 func (f *finder) reassignApply() *cobra.Command {
-	dryRun := false
+	dryRun, wait := false, false
 	cmd := &cobra.Command{
 		Use: "apply FILE|-", Short: "Start the moves of a reassignment plan", Args: oneArg,
 		Long: "Start the moves of a plan from `skiff reassign plan -o json`. Pass - to read standard input.\n\nYou can also write a plan by hand: [{\"topic\": \"orders\", \"partition\": 0, \"to\": [1, 2, 3]}]",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if wait && dryRun {
+				return exit.Usage("pass only one of them", "--wait and --dry-run cannot be combined")
+			}
 			plan, err := readPlan(cmd, args[0])
 			if err != nil {
 				return err
 			}
 			var moves []*controllerv1.Reassignment
+			targets := moveTargets{}
 			for _, m := range plan {
+				targets[inspect.PartitionID{Topic: m.Topic, Partition: m.Partition}] = m.To
 				moves = append(moves, &controllerv1.Reassignment{Topic: m.Topic, PartitionId: m.Partition, Replicas: &metadatav1.BrokerIDs{Ids: m.To}})
 			}
-			return f.mutate(cmd, dryRun, alterReassignments("reassign", moves))
+			if err := f.mutate(cmd, dryRun, alterReassignments("reassign", moves)); err != nil || !wait || len(moves) == 0 {
+				return err
+			}
+			return f.awaitMoves(cmd, targets)
 		},
 	}
+	cmd.Flags().BoolVar(&wait, "wait", false, waitForMovesHelp)
 	return dryRunFlag(cmd, &dryRun)
 }
 

@@ -28,7 +28,7 @@ func Main(args []string, stdout, stderr io.Writer) int {
 	root := Command()
 	root.SetArgs(args)
 	root.SetOut(stdout)
-	root.SetErr(output.Escape(stderr))
+	root.SetErr(output.ProgressOf(stderr))
 	cmd, err := root.ExecuteContextC(context.Background())
 	if cmd.Flag("command-config") != nil {
 		err = advice.WithCredentialsFix(err)

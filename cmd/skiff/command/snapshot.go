@@ -1,13 +1,17 @@
 package command
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -24,42 +28,13 @@ func snapshotCommand() *cobra.Command {
 	return cmd
 }
 
-// progressInterval is the time between progress lines.
-const progressInterval = time.Second
-
-// progress is a writer that counts bytes and periodically prints the total.
-type progress struct {
-	w     io.Writer
-	verb  string
-	start time.Time
-	last  time.Time
-	bytes int64
-}
-
-func newProgress(w io.Writer, verb string) *progress {
-	now := time.Now()
-	return &progress{w: w, verb: verb, start: now, last: now}
-}
-
-// Write implements io.Writer.
-func (p *progress) Write(b []byte) (int, error) {
-	p.bytes += int64(len(b))
-	if now := time.Now(); now.Sub(p.last) >= progressInterval {
-		p.last = now
-		fmt.Fprintf(p.w, "%s %s, %s\n", p.verb, sizeText(p.bytes), now.Sub(p.start).Round(100*time.Millisecond))
+// readWithProgress returns a reader of the file that shows its progress. The caller clears the progress.
+func readWithProgress(file *os.File, progress *output.Progress) io.Reader {
+	var size int64 // stays 0 for a pipe
+	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+		size = info.Size()
 	}
-	return len(b), nil
-}
-
-// sizeText formats a size in bytes, KiB or MiB.
-func sizeText(n int64) string {
-	switch {
-	case n < 10<<10:
-		return fmt.Sprintf("%d bytes", n)
-	case n < 10<<20:
-		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
-	}
-	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	return bufio.NewReaderSize(io.TeeReader(file, progress.Counter("reading "+filepath.Base(file.Name()), size)), 1<<16)
 }
 
 // position formats a position in the metadata log.

@@ -172,7 +172,7 @@ func imageOf(path string, progress io.Writer) (*fsm.Image, diffSide, error) {
 		}
 		return from.image, sideOfDiff(path, from.image), nil
 	}
-	img, err := readSnapshotFile(path, newProgress(progress, "read "+path+":"))
+	img, err := readSnapshotFile(path, progress)
 	if err != nil {
 		return nil, diffSide{}, err
 	}

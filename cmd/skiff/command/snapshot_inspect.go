@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bufio"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -72,7 +71,7 @@ is a checksum of the metadata.`,
 			}
 			v := inspectedOf(args[0], info)
 			if topics || brokers {
-				img, err := readSnapshotFile(args[0], newProgress(cmd.ErrOrStderr(), "read"))
+				img, err := readSnapshotFile(args[0], cmd.ErrOrStderr())
 				if err != nil {
 					return err
 				}
@@ -93,7 +92,9 @@ func inspectFile(path string, top int, stderr io.Writer) (*fsm.SnapshotInfo, err
 		return nil, exit.Failed("pass a file written by `skiff snapshot save`", "%v", err)
 	}
 	defer f.Close()
-	info, err := fsm.InspectSnapshot(bufio.NewReaderSize(io.TeeReader(f, newProgress(stderr, "read")), 1<<16), top)
+	progress := output.ProgressOf(stderr)
+	defer progress.Clear()
+	info, err := fsm.InspectSnapshot(readWithProgress(f, progress), top)
 	switch {
 	case err == nil:
 		return info, nil
@@ -146,7 +147,7 @@ func (v *inspected) print(w io.Writer, format output.Format) error {
 
 func (v *inspected) summary() output.Rows {
 	var t output.Rows
-	t.Add("file", fmt.Sprintf("%s (%s)", v.File, sizeText(v.Bytes)))
+	t.Add("file", fmt.Sprintf("%s (%s)", v.File, output.Bytes(v.Bytes)))
 	t.Add("format", fmt.Sprintf("%d, reader level %d", v.Format, v.FeatureLevel))
 	t.Add("cluster id", v.ClusterID)
 	t.Add("lineage", v.Lineage)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -89,10 +90,13 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	certificate, err := r.f.quorumTLS()
+	progress := output.ProgressOf(r.stderr)
+	defer progress.Clear()
+	options, err := r.f.bootstrapOptions(r.clusterID, progress)
 	if err != nil {
 		return err
 	}
+	progress.Update(output.Task{Name: "restoring"})
 	ctx, cancel := context.WithTimeout(ctx, r.f.timeout+2*askBrokerTimeout) // an unreachable broker delays both checks
 	defer cancel()
 	restored, err := bootstrap.Restore(ctx, voters,
@@ -100,7 +104,7 @@ func (r *restoring) run(ctx context.Context, path string) error {
 			Image: img, Replace: r.replace, Witnesses: witnesses, Controllers: r.f.knownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
 			AskBroker: r.f.askBroker,
 		},
-		bootstrap.Options{ClusterID: r.clusterID, Progress: r.note, TLS: certificate})
+		options)
 	if err != nil {
 		return restoreError(err)
 	}
@@ -111,10 +115,23 @@ func (r *restoring) run(ctx context.Context, path string) error {
 		}
 		r.f.adviseDenials(ctx, r.stderr, former, voters)
 	}
+	progress.Clear()
 	return r.report(path, restored)
 }
 
-// note prints a progress line to standard error.
+// bootstrapOptions returns the options of a restore or a recovery.
+func (f *finder) bootstrapOptions(clusterID string, progress *output.Progress) (bootstrap.Options, error) {
+	certificate, err := f.quorumTLS()
+	return bootstrap.Options{
+		ClusterID: clusterID, TLS: certificate, Dial: f.dial,
+		Progress: func(line string) { fmt.Fprintln(progress, config.Printable(line)) },
+		Advance: func(p bootstrap.Phase) {
+			progress.Update(output.Task{Name: p.Name, Done: p.Done, Total: p.Total, Unit: p.Unit})
+		},
+	}, err
+}
+
+// note prints a line to standard error.
 func (r *restoring) note(line string) { fmt.Fprintln(r.stderr, line) }
 
 // restoreError adds an exit code and a next step to a failed restore.

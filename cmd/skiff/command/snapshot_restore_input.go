@@ -1,12 +1,11 @@
 package command
 
 import (
-	"bufio"
 	"fmt"
-	"io"
 	"os"
 	"runtime/debug"
 
+	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/recovery"
@@ -29,7 +28,9 @@ func (r *restoring) load(path string) (*fsm.Image, error) {
 	if info, err := f.Stat(); err == nil && info.Size() > largeSnapshotBytes {
 		debug.SetGCPercent(largeSnapshotGC)
 	}
-	img, err := fsm.ReadSnapshotUnchecked(io.TeeReader(bufio.NewReaderSize(f, 1<<20), newProgress(r.stderr, "validated")))
+	progress := output.ProgressOf(r.stderr)
+	defer progress.Clear()
+	img, err := fsm.ReadSnapshotUnchecked(readWithProgress(f, progress))
 	if err != nil {
 		return nil, badSnapshot(path, err)
 	}

@@ -117,11 +117,13 @@ func (s *saving) run(ctx context.Context, path string) error {
 
 // fill writes the snapshot from the selected source and commits the file.
 func (s *saving) fill(ctx context.Context, sink *snapshotSink) (saved, error) {
+	progress := output.ProgressOf(s.stderr)
+	defer progress.Clear()
 	get := s.live
 	if s.dataDir != "" {
 		get = s.offline
 	}
-	result, err := get(ctx, sink)
+	result, err := get(ctx, io.MultiWriter(sink, progress.Counter("saving", 0)))
 	if err != nil {
 		return result, err
 	}
@@ -132,7 +134,7 @@ func (s *saving) fill(ctx context.Context, sink *snapshotSink) (saved, error) {
 }
 
 // live saves from a quorum node.
-func (s *saving) live(ctx context.Context, sink *snapshotSink) (saved, error) {
+func (s *saving) live(ctx context.Context, sink io.Writer) (saved, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.f.timeout)
 	defer cancel()
 	c, source, err := s.source(ctx)
@@ -140,8 +142,7 @@ func (s *saving) live(ctx context.Context, sink *snapshotSink) (saved, error) {
 		return saved{}, err
 	}
 	defer c.Close()
-	counted := io.MultiWriter(sink, newProgress(s.stderr, "saved"))
-	begin, err := c.SaveSnapshot(ctx, source, counted, func(b *client.SavedSnapshot) {
+	begin, err := c.SaveSnapshot(ctx, source, sink, func(b *client.SavedSnapshot) {
 		fmt.Fprintf(s.stderr, "saving from node %d at %s: %s, %d partitions\n", b.GetNodeId(), source, position(lineageOf(b), b.GetNextMetadataOffset()-1), b.GetPartitions())
 	})
 	if err != nil {
@@ -227,7 +228,7 @@ func saveError(source string, err error) error {
 
 // offline saves a snapshot from a data directory. If only part of it is readable, it saves that part and sets
 // s.incomplete.
-func (s *saving) offline(_ context.Context, sink *snapshotSink) (saved, error) {
+func (s *saving) offline(_ context.Context, sink io.Writer) (saved, error) {
 	from, err := readDirectory(s.dataDir)
 	if err != nil {
 		return saved{}, err
@@ -237,7 +238,7 @@ func (s *saving) offline(_ context.Context, sink *snapshotSink) (saved, error) {
 	if s.committed {
 		img = from.committed
 	}
-	if err := fsm.WriteSnapshot(img, io.MultiWriter(sink, newProgress(s.stderr, "saved"))); err != nil {
+	if err := fsm.WriteSnapshot(img, sink); err != nil {
 		return saved{}, exit.Failed("free disk space, or save to another disk", "%v", err)
 	}
 	if from.trouble != nil {

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bufio"
 	"errors"
 	"io"
 	"io/fs"
@@ -67,7 +66,7 @@ position.`,
 
 func verifyFile(path string, stderr io.Writer) verified {
 	v := verified{File: path}
-	img, size, err := readCounted(path, newProgress(stderr, "verified"))
+	img, size, err := readCounted(path, stderr)
 	v.Bytes = size
 	if err != nil {
 		var path *fs.PathError
@@ -79,13 +78,15 @@ func verifyFile(path string, stderr io.Writer) verified {
 }
 
 // readCounted reads and validates a snapshot, and returns its size. Errors include the byte position.
-func readCounted(path string, passed io.Writer) (img *fsm.Image, size int64, err error) {
+func readCounted(path string, stderr io.Writer) (img *fsm.Image, size int64, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer f.Close()
-	at := &countingReader{r: bufio.NewReaderSize(io.TeeReader(f, passed), 1<<16)}
+	progress := output.ProgressOf(stderr)
+	defer progress.Clear()
+	at := &countingReader{r: readWithProgress(f, progress)}
 	if img, err = fsm.ReadSnapshot(at); err != nil {
 		return nil, at.n, errDamaged(at.n, err)
 	}
@@ -105,9 +106,9 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// readSnapshotFile reads and validates a snapshot. It copies the bytes to passed, for progress output.
-func readSnapshotFile(path string, passed io.Writer) (*fsm.Image, error) {
-	img, _, err := readCounted(path, passed)
+// readSnapshotFile reads and validates a snapshot. It shows its progress on stderr.
+func readSnapshotFile(path string, stderr io.Writer) (*fsm.Image, error) {
+	img, _, err := readCounted(path, stderr)
 	if os.IsNotExist(err) || os.IsPermission(err) {
 		return nil, exit.Failed("pass a file written by `skiff snapshot save`", "%v", err)
 	}

@@ -35,10 +35,13 @@ func Terminal(w io.Writer) (Size, bool) {
 	return Size{Columns: cmp.Or(int(size.Col), Columns), Lines: cmp.Or(int(size.Row), 24)}, true
 }
 
-// unwrap returns the writer below [Escape].
+// unwrap returns the writer below [Escape] and [Progress].
 func unwrap(w io.Writer) io.Writer {
-	if e, ok := w.(escaper); ok {
-		return unwrap(e.w)
+	switch outer := w.(type) {
+	case escaper:
+		return unwrap(outer.w)
+	case *Progress:
+		return unwrap(outer.w)
 	}
 	return w
 }
@@ -108,7 +111,10 @@ func (s *Screen) Draw(draw func(w io.Writer) error) error {
 
 // Clear erases the last frame from a terminal.
 func (s *Screen) Clear() error {
-	if _, ok := Terminal(s.w); !ok || s.drawn == 0 {
+	if s.drawn == 0 {
+		return nil
+	}
+	if _, ok := Terminal(s.w); !ok {
 		return nil
 	}
 	return s.replaceFrame(nil)

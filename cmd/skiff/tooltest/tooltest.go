@@ -1,4 +1,4 @@
-// Package tooltest gives tests of the command line a controlled environment.
+// Package tooltest gives tests of the command line a controlled environment: its variables and its terminal.
 package tooltest
 
 import (
@@ -8,11 +8,11 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/profile"
 )
 
-// Isolate keeps the developer's profiles and clusters away from this process and its children. Call it in TestMain.
+// Isolate keeps the developer's profiles, clusters and terminal away from this process and its children. Call it in TestMain.
 func Isolate() error {
 	// Not even root can create this directory, so a test that needs profiles must set its own file.
 	err := os.Setenv(profile.FileVariable, "/proc/skiff-test/profiles.yaml")
-	for _, name := range []string{"SKIFF_PROFILE", "SKIFF_CONTROLLERS", "SKIFF_COMMAND_CONFIG", "SKIFF_DATA", "COLUMNS"} {
+	for _, name := range []string{"SKIFF_PROFILE", "SKIFF_CONTROLLERS", "SKIFF_COMMAND_CONFIG", "SKIFF_DATA", "COLUMNS", "TERM"} {
 		err = errors.Join(err, os.Unsetenv(name))
 	}
 	return err
