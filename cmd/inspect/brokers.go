@@ -122,11 +122,13 @@ func BrokerOf(img *fsm.Image, b *fsm.Broker) BrokerDetails {
 		}
 		d.add(r)
 	}
-	slices.SortFunc(d.Partitions, func(a, b BrokerReplica) int { return comparePartitionIDs(a.id(), b.id()) })
+	slices.SortFunc(d.Partitions, compareReplicas)
 	return d
 }
 
 func (r BrokerReplica) id() PartitionID { return PartitionID{r.Topic, r.Partition} }
+
+func compareReplicas(a, b BrokerReplica) int { return comparePartitionIDs(a.id(), b.id()) }
 
 func (d *BrokerDetails) add(r BrokerReplica) {
 	if d.Partitions = append(d.Partitions, r); !r.InISR {

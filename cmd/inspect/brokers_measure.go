@@ -40,6 +40,9 @@ type Disk struct {
 	SizeBytes *int64 `json:"size_bytes"`
 }
 
+// UsedBytes includes what others store in the file system.
+func (d Disk) UsedBytes() int64 { return d.TotalBytes - d.FreeBytes }
+
 // FullestDisk returns the disk with the least free space, or nil. A sum would be wrong for directories that share a file
 // system.
 func (b Broker) FullestDisk() (fullest *Disk) {
@@ -49,6 +52,24 @@ func (b Broker) FullestDisk() (fullest *Disk) {
 		}
 	}
 	return fullest
+}
+
+// CopyMeasures takes the size, the disks and the connections from an earlier state of the same process.
+func (b *Broker) CopyMeasures(from Broker) {
+	if from.Epoch != nil && b.Epoch != nil && *from.Epoch == *b.Epoch && from.State == b.State {
+		b.SizeBytes, b.Disks, b.Connections = from.SizeBytes, from.Disks, from.Connections
+	}
+}
+
+// WithSizes returns a copy of replicas, with the paths and sizes that d has for them.
+func (d BrokerDetails) WithSizes(replicas []BrokerReplica) []BrokerReplica {
+	list := append([]BrokerReplica{}, replicas...)
+	for i, r := range list {
+		if at, found := slices.BinarySearchFunc(d.Partitions, r, compareReplicas); found {
+			list[i].Path, list[i].SizeBytes = d.Partitions[at].Path, d.Partitions[at].SizeBytes
+		}
+	}
+	return list
 }
 
 // MeasureBrokers adds disks, sizes and connections to brokers that were taken from img. Disks and connections come from

@@ -48,7 +48,7 @@ func (c *Cluster) MeasureMoves(ctx context.Context, facts explain.Facts, moves [
 	topics := make([]Topic, len(moves))
 	for i, m := range moves {
 		t, _ := facts.Image.TopicByName(m.Topic)
-		topics[i] = TopicOf(facts.Image, t, []int32{m.Partition})
+		topics[i] = TopicOf(facts.Image, t, m.Partition)
 	}
 	warnings, err := c.MeasureSizes(ctx, facts.Image, topics)
 	if err != nil {

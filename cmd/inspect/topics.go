@@ -87,6 +87,19 @@ func (t Topic) Listed() ListedTopic {
 	return s
 }
 
+// Offsets returns the number of offsets in all partitions, or nil if one is unknown. Compaction and the markers of
+// transactions make it larger than the number of records.
+func (t Topic) Offsets() *int64 {
+	var sum int64
+	for _, p := range t.Partitions {
+		if p.StartOffset == nil || p.EndOffset == nil {
+			return nil
+		}
+		sum += *p.EndOffset - *p.StartOffset
+	}
+	return &sum
+}
+
 // plus returns the sum of the values that are known.
 func plus(a, b *int64) *int64 {
 	switch {
@@ -98,8 +111,8 @@ func plus(a, b *int64) *int64 {
 	return new(*a + *b)
 }
 
-// TopicOf returns what the metadata has about a topic. If numbers is nil, the result has all partitions.
-func TopicOf(img *fsm.Image, t *fsm.Topic, numbers []int32) Topic {
+// TopicOf returns what the metadata has about a topic. Without numbers, the result has all partitions.
+func TopicOf(img *fsm.Image, t *fsm.Topic, numbers ...int32) Topic {
 	d := Topic{Name: t.Name(), ID: t.ID().String(), Configs: map[string]string{}, Partitions: []Partition{}}
 	for _, c := range img.Configs(fsm.TopicResource(t.Name())) {
 		d.Configs[c.Key] = c.Value
@@ -111,7 +124,7 @@ func TopicOf(img *fsm.Image, t *fsm.Topic, numbers []int32) Topic {
 		})
 		d.add(Partition{Partition: n, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: offline})
 	}
-	if numbers == nil {
+	if len(numbers) == 0 {
 		for n, p := range t.Partitions() {
 			add(n, p)
 		}
@@ -125,6 +138,11 @@ func TopicOf(img *fsm.Image, t *fsm.Topic, numbers []int32) Topic {
 }
 
 func (t *Topic) add(p Partition) {
+	for _, list := range []*[]int32{&p.ISR, &p.Offline} {
+		if *list == nil {
+			*list = []int32{} // JSON has [] for both sources
+		}
+	}
 	p.Logs = make([]ReplicaLog, len(p.Replicas))
 	for i, id := range p.Replicas {
 		p.Logs[i].Broker = id

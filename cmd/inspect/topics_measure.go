@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,25 @@ func (c *Cluster) MeasureSizes(ctx context.Context, img *fsm.Image, topics []Top
 		admin.addSizes(ctx, topics)
 		return nil
 	})
+}
+
+// CopyMeasures takes the offsets and sizes from an earlier state of the topic, which has its partitions in order. So a
+// caller can show the newest metadata without measuring after each change.
+func (t *Topic) CopyMeasures(from Topic) {
+	for i := range t.Partitions {
+		p := &t.Partitions[i]
+		at, found := slices.BinarySearchFunc(from.Partitions, p.Partition, func(p Partition, n int32) int { return cmp.Compare(p.Partition, n) })
+		if !found {
+			continue
+		}
+		old := from.Partitions[at]
+		p.StartOffset, p.EndOffset, p.SizeBytes = old.StartOffset, old.EndOffset, old.SizeBytes
+		for _, log := range old.Logs {
+			if j := slices.Index(p.Replicas, log.Broker); j >= 0 && !slices.Contains(p.Offline, log.Broker) {
+				p.Logs[j] = log
+			}
+		}
+	}
 }
 
 func partitionsOf(topics []Topic) iter.Seq2[PartitionID, *Partition] {

@@ -57,7 +57,7 @@ func TestMeasureShowsLagAndSurvivesASilentBroker(t *testing.T) {
 			t.Helper()
 			img, start := c.Image(), time.Now()
 			orders, _ := img.TopicByName("orders")
-			topics := []Topic{TopicOf(img, orders, nil)}
+			topics := []Topic{TopicOf(img, orders)}
 			warnings, err := cluster.MeasureTopics(t.Context(), img, topics)
 			if got := logsText(topics[0]); err != nil || got != want || time.Since(start) > within {
 				t.Errorf("got %q after %s (%v), want %q", got, time.Since(start), err, want)

@@ -46,6 +46,9 @@ func isOutOfSync(p fsm.Partition, replica int32) bool {
 	return !slices.Contains(p.ISR, replica) && !slices.Contains(p.Adding, replica)
 }
 
+// Worst returns the first partition with the worst health.
+func (t TopicSummary) Worst() (int32, Health) { return t.worst, t.worstHealth }
+
 // Counts counts partitions. Each has at most one of the three problems: its worst.
 type Counts struct {
 	Partitions      int `json:"partitions"`

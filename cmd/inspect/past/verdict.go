@@ -80,14 +80,14 @@ func (m *Moment) brokerTrouble() (headline, command string) {
 		state = "is fenced by an operator"
 	case !first.Fenced:
 		state = "is shutting down"
-	case m.isStarting(first):
+	case m.IsStarting(first):
 		state = "is starting"
 	}
 	return fmt.Sprintf("Broker %d %s.", first.ID, state), fmt.Sprint("skiff explain broker ", first.ID)
 }
 
-// isStarting reports whether the last change of a fenced broker is its registration, which has the offset of its epoch.
-func (m *Moment) isStarting(b *fsm.Broker) bool {
+// IsStarting reports whether the last change of a fenced broker is its registration, which has the offset of its epoch.
+func (m *Moment) IsStarting(b *fsm.Broker) bool {
 	last := m.Why(Broker(b.ID), 1)
 	return len(last) == 1 && last[0].Detail.GetMetadataOffset() <= b.Epoch
 }

@@ -56,7 +56,7 @@ func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
 	var failed failures
 	for _, name := range names {
 		if t, ok := img.TopicByName(name); ok {
-			list = append(list, inspect.TopicOf(img, t, nil))
+			list = append(list, inspect.TopicOf(img, t))
 			continue
 		}
 		missing := missingAsOf(img, name)

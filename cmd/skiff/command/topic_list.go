@@ -41,7 +41,7 @@ func (f *finder) listTopics(cmd *cobra.Command) ([]inspect.ListedTopic, error) {
 	}
 	list := []inspect.ListedTopic{}
 	for t := range img.Topics() {
-		list = append(list, inspect.TopicOf(img, t, nil).Listed())
+		list = append(list, inspect.TopicOf(img, t).Listed())
 	}
 	return list, nil
 }

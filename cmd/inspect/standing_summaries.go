@@ -1,0 +1,172 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skiffmq/skiff/cmd/inspect/past"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// This file has the first sentence about a partition, a topic, a broker and the quorum: what is wrong, why, and what to type.
+
+// PartitionVerdict describes a partition that exists.
+func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) past.Verdict {
+	p, _ := t.Topic.Partition(n)
+	name, health := fmt.Sprintf("%s-%d", t.Name, n), past.HealthOf(p, t.MinISR)
+	inSync := fmt.Sprintf("%d of its %d replicas %s in sync", len(p.ISR), len(p.Replicas), verb(len(p.ISR), "is", "are"))
+	var state, effect string
+	switch health {
+	case past.Healthy:
+		detail := fmt.Sprintf("Broker %d leads it, and %s.", p.Leader, inSync)
+		if len(p.Replicas) == 1 {
+			detail = fmt.Sprintf("Broker %d has its only replica.", p.Leader)
+		} else if len(p.Adding) > 0 {
+			detail += " A reassignment is moving it."
+		}
+		return past.Verdict{Level: past.LevelOK, Headline: name + " is healthy.", Detail: detail}
+	case past.UnderReplicated:
+		state, effect = "is under-replicated", inSync+", so it still accepts writes"
+	case past.BelowMinISR:
+		state, effect = "refuses writes with acks=all", fmt.Sprintf("%s, and min.insync.replicas requires %d", inSync, min(t.MinISR, len(p.Replicas)))
+	case past.Leaderless:
+		state, effect = "has no leader", "it accepts no writes and serves no reads"
+	}
+	why := v.whyUnhealthy(m, p)
+	return past.Verdict{
+		Level: levelOf(health), Headline: name + " " + state + because(why), Detail: sentences(effect, why.Detail), Command: nextCommand(m, why.Command, name),
+	}
+}
+
+// whyUnhealthy joins the causes of the replicas. The details and the command are those of the worst one.
+func (v *View) whyUnhealthy(m *past.Moment, p fsm.Partition) (why Standing) {
+	if p.AwaitingInventory {
+		return Standing{Cause: "its replicas have not all reported their logs since a restore or an undelete", Command: "skiff quorum awaiting"}
+	}
+	var causes []string
+	for _, id := range p.Replicas {
+		s := v.ReplicaStanding(m, p, id)
+		if s.Level == past.LevelOK || slices.Contains(causes, s.Cause) {
+			continue
+		}
+		// Only a replica with all records can bring a leaderless partition back.
+		awaited := p.Leader == fsm.NoLeader && slices.Contains(slices.Concat(p.ISR, p.ELR), id)
+		if causes = append(causes, s.Cause); len(causes) == 1 || awaited || p.Leader != fsm.NoLeader && s.Level == past.LevelFailure && why.Level != s.Level {
+			why = s
+		}
+	}
+	why.Cause = strings.Join(causes, " and ")
+	return why
+}
+
+func because(why Standing) string {
+	if why.Cause == "" {
+		return "."
+	}
+	return ", because " + why.Cause + "."
+}
+
+func levelOf(h past.Health) past.Level {
+	return [...]past.Level{past.Healthy: past.LevelOK, past.UnderReplicated: past.LevelWarning, past.BelowMinISR: past.LevelFailure, past.Leaderless: past.LevelFailure}[h]
+}
+
+func verb(n int, one, several string) string {
+	if n == 1 {
+		return one
+	}
+	return several
+}
+
+// TopicVerdict describes a topic by its worst partition.
+func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary) past.Verdict {
+	n, health := t.Worst()
+	if health == past.Healthy {
+		return past.Verdict{Level: past.LevelOK, Headline: "All partitions are healthy.", Detail: "Each has a leader, and all its replicas are in sync."}
+	}
+	count := [...]int{past.UnderReplicated: t.UnderReplicated, past.BelowMinISR: t.BelowMinISR, past.Leaderless: t.Leaderless}[health]
+	if count == 1 {
+		return v.PartitionVerdict(m, t, n)
+	}
+	state := [...]string{past.UnderReplicated: "are under-replicated", past.BelowMinISR: "refuse writes with acks=all", past.Leaderless: "have no leader"}[health]
+	worst := v.PartitionVerdict(m, t, n)
+	worst.Headline, worst.Detail = fmt.Sprintf("%d of %d partitions %s.", count, t.Partitions, state), "For example, "+worst.Headline+" "+worst.Detail
+	return worst
+}
+
+// ClusterVerdict is [past.Moment.Verdict] with the command that the latest diagnosis advises for a broker that is down.
+func (v *View) ClusterVerdict(m *past.Moment) past.Verdict {
+	all := m.Verdict()
+	for b := range m.Image.Brokers() {
+		s := v.BrokerStanding(m, b.ID)
+		switch {
+		case s.Level == past.LevelOK || !m.Image.Confirmed():
+		case all.Level == past.LevelOK:
+			return past.Verdict{Level: s.Level, Headline: sentences(s.Cause), Detail: s.Detail, Command: s.Command}
+		case b.Fenced:
+			all.Command = s.Command
+			return all
+		}
+	}
+	return all
+}
+
+// BrokerVerdict describes a broker that is registered.
+func (v *View) BrokerVerdict(m *past.Moment, id int32) past.Verdict {
+	s := v.BrokerStanding(m, id)
+	counts, _ := m.Summary().Broker(id)
+	switch {
+	case s.Level != past.LevelOK:
+		return past.Verdict{Level: s.Level, Headline: sentences(s.Cause), Detail: s.Detail, Command: s.Command}
+	case counts.OutOfSync > 0:
+		return v.laggingVerdict(m, counts)
+	case s.Word != BrokerActive:
+		return past.Verdict{
+			Level: past.LevelOK, Headline: fmt.Sprintf("Broker %d is drained.", id), Detail: "It gets no new replicas, and leads only what no other broker can lead.",
+			Command: nextCommand(m, fmt.Sprint("skiff broker resume ", id), fmt.Sprint("broker ", id)),
+		}
+	case counts.Replicas == 0:
+		return past.Verdict{Level: past.LevelOK, Headline: fmt.Sprintf("Broker %d is healthy.", id), Detail: "It has no replicas yet."}
+	}
+	return past.Verdict{Level: past.LevelOK, Headline: fmt.Sprintf("Broker %d is healthy.", id), Detail: "All its replicas are in sync."}
+}
+
+func (v *View) laggingVerdict(m *past.Moment, b past.BrokerSummary) past.Verdict {
+	result := past.Verdict{
+		Level:    past.LevelWarning,
+		Headline: fmt.Sprintf("Broker %d runs, but %d of its %d replicas %s out of sync.", b.ID, b.OutOfSync, b.Replicas, verb(b.OutOfSync, "is", "are")),
+		Detail:   "They rejoin by themselves once they have caught up with their leaders.", Command: fmt.Sprint("skiff broker wait ", b.ID),
+	}
+	if d := v.currentDiagnosis(m); d != nil {
+		if i := slices.IndexFunc(d.Problems, func(p *Problem) bool { return slices.Contains(p.Brokers, b.ID) }); i >= 0 {
+			result.Detail, result.Command = sentences(d.Problems[i].Cause, d.Problems[i].Fix), commandIn(d.Problems[i].Fix)
+		}
+	}
+	result.Command = nextCommand(m, result.Command, fmt.Sprint("broker ", b.ID))
+	return result
+}
+
+// Verdict describes the quorum by its first problem.
+func (s Quorum) Verdict() past.Verdict {
+	if len(s.Problems) == 0 {
+		return past.Verdict{Level: past.LevelOK, Headline: "The quorum is healthy.", Detail: sentences(s.summary())}
+	}
+	p, level := s.Problems[0], past.LevelWarning
+	if s.ActiveID < 0 {
+		level = past.LevelFailure
+	}
+	return past.Verdict{Level: level, Headline: sentences(p.Cause), Detail: sentences(s.summary(), p.Fix), Command: cmp.Or(commandIn(p.Fix), "skiff quorum status")}
+}
+
+// TermVerdict says which node was the last to claim the role of active controller. The history has no more than that.
+func TermVerdict(m *past.Moment) past.Verdict {
+	claim, ok := m.Image.Claim()
+	if !ok {
+		return past.Verdict{Level: past.LevelWarning, Headline: "No node had become the active controller yet."}
+	}
+	return past.Verdict{
+		Level: past.LevelOK, Headline: fmt.Sprintf("Node %d was the last to become the active controller.", claim.NodeID),
+		Detail: fmt.Sprintf("That was in controller epoch %d.", m.Image.ControllerEpoch()),
+	}
+}
