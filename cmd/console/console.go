@@ -30,6 +30,7 @@ type Console struct {
 	cfg     Config
 	cluster *inspect.Cluster
 	past    *inspect.View
+	traffic *inspect.TrafficMonitor
 	cache   *cache
 	assets  *assets
 	mux     *http.ServeMux
@@ -47,6 +48,7 @@ func New(cfg Config) *Console {
 		cfg: cfg, cluster: cfg.Cluster, past: cfg.Cluster.View(), cache: newCache(cfg.Timeout), assets: loadAssets(),
 		mux: http.NewServeMux(), pages: pages(), streams: make(chan struct{}, streamsMax),
 	}
+	c.traffic = cfg.Cluster.NewTrafficMonitor()
 	for _, p := range c.pages {
 		c.mux.Handle("GET "+p.pattern(), c.handler(p))
 	}
@@ -61,6 +63,7 @@ func New(cfg Config) *Console {
 func (c *Console) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { c.past.Run(ctx) })
+	loops.Go(func() { c.traffic.Run(ctx, c.currentImage) })
 	loops.Go(func() { c.cache.run(ctx) })
 	loops.Wait()
 }

@@ -27,6 +27,12 @@ func pages() []page {
 		{path: "/", template: "overview", nav: "Overview", brokersOnly: true, load: (*Console).overviewPage},
 
 		// Brokers, topics and the quorum.
+		{path: "/brokers", template: "brokers", nav: "Brokers", load: (*Console).brokersPage},
+		{path: "/brokers/{broker}", template: "broker", nav: "Brokers", load: (*Console).brokerPage},
+		{path: "/topics", template: "topics", nav: "Topics", load: (*Console).topicsPage},
+		{path: "/topics/{topic}", template: "topic", nav: "Topics", load: (*Console).topicPage},
+		{path: "/topics/{topic}/{partition}", template: "partition", nav: "Topics", load: (*Console).partitionPage},
+		{path: "/quorum", template: "quorum", nav: "Quorum", load: (*Console).quorumPage},
 
 		// Records.
 

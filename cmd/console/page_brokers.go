@@ -1,0 +1,63 @@
+package console
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/past"
+)
+
+type brokersData struct {
+	Verdict     verdict
+	Rows        []brokerRow
+	Pager       pager
+	Measurement measurement
+}
+
+// brokerRow is a broker with its traffic.
+type brokerRow struct {
+	inspect.Broker
+	Standing inspect.Standing
+	In, Out  rate
+}
+
+func (b brokerRow) isHealthy() bool { return b.Standing.Level == past.LevelOK && b.OutOfISR == 0 }
+
+func (c *Console) brokersPage(r *request) (*view, error) {
+	img := r.Image
+	registered := func() (list []inspect.BrokerDetails) {
+		for b := range img.Brokers() {
+			list = append(list, inspect.RegistrationOf(img, b))
+		}
+		return list
+	}
+	measured := fetch(r, "brokers", measureAge(replicasIn(img)), func(ctx context.Context) (inspect.Result[[]inspect.BrokerDetails], error) {
+		list := registered()
+		return inspect.Result[[]inspect.BrokerDetails]{Value: list, Warnings: c.cluster.MeasureBrokers(ctx, img, list)}, nil
+	})()
+	c.awaitAdvice(r)
+	var rows []brokerRow
+	twin := []inspect.Broker{}
+	for _, d := range registered() {
+		if i := slices.IndexFunc(measured.Value.Value, func(m inspect.BrokerDetails) bool { return m.ID == d.ID }); i >= 0 {
+			d.CopyMeasures(measured.Value.Value[i].Broker)
+		}
+		row := c.brokerRowOf(r, d.Broker)
+		rows, twin = append(rows, row), append(twin, row.Broker)
+	}
+	slices.SortStableFunc(rows, func(a, b brokerRow) int { return falseFirst(a.isHealthy(), b.isHealthy()) })
+	data := brokersData{Verdict: c.currentVerdict(r, c.past.ClusterVerdict(r.moment)), Measurement: measurementOf("Sizes, disks and traffic", measured)}
+	data.Rows, data.Pager = paginate(r, rows, rowsMax)
+	return &view{Title: "Brokers", Data: data, JSON: twin}, nil
+}
+
+func (c *Console) brokerRowOf(r *request, b inspect.Broker) brokerRow {
+	summary, _ := r.moment.Summary().Broker(b.ID)
+	row := brokerRow{Broker: b, Standing: c.past.BrokerStanding(r.moment, b.ID)}
+	if row.OutOfISR = summary.OutOfSync; !r.Past && b.State != inspect.BrokerFenced {
+		t := c.traffic.Broker(b.ID)
+		row.In, row.Out = rate(t.BytesIn), rate(t.BytesOut)
+	}
+	return row
+}
