@@ -17,6 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/kafka"
+	"github.com/skiffmq/skiff/brokerd/lag"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/partlog"
@@ -51,6 +52,7 @@ type Broker struct {
 	client        *client.Client
 	replicas      *replica.Manager
 	groups        *group.Coordinator
+	lag           *lag.Sampler
 	transactions  *txn.Coordinator
 	verifier      *txn.Verifier
 	markers       *txn.MarkerSender
@@ -241,7 +243,7 @@ func (b *Broker) assemble() (err error) {
 		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
 		Replicas: b.replicas, StoredLevel: b.level.Load, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
 		Transactions: b.transactions, Verifier: b.verifier, Markers: markerWriter, TransactionsTopic: b.cfg.TransactionsTopic,
-		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits,
+		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits, Series: b.cfg.Series,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/series"
 	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
@@ -99,6 +100,10 @@ type Config struct {
 	TransactionsTopic kafka.CoordinatorTopic
 	// Limits bounds the connections and memory that clients can use.
 	Limits kafka.Limits
+	// Series bounds the metrics by topic, partition and group.
+	Series series.Limits
+	// LagSampleInterval is how often consumer lag is measured; see lag.Config.
+	LagSampleInterval time.Duration
 	// MemoryLimit is the Go runtime's soft memory limit, or 0 if unknown. See BudgetsFor.
 	MemoryLimit int64
 	// Files bounds the open files of all logs. The default is half of the process's limit.

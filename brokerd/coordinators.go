@@ -4,8 +4,10 @@ import (
 	"context"
 
 	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/brokerd/lag"
 	"github.com/skiffmq/skiff/brokerd/txn"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // assembleCoordinators creates the coordinators of groups and transactions. They use the Kafka server only after
@@ -30,6 +32,11 @@ func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
 		NextConnection: nextConnection,
 	})
 	b.verifier = txn.NewVerifier(peers, b.transactions.Verify)
+	b.lag = lag.New(lag.Config{
+		NodeID: b.cfg.NodeID, Progress: b.groups.Progress, Backlog: b.replicas.Backlog, Image: b.metadata.Image,
+		Connect: func(ctx context.Context, broker int32) (*wire.Conn, error) { return peers.Connect(ctx, broker, "lag") },
+		Limits:  b.cfg.Series, Interval: b.cfg.LagSampleInterval, Logger: b.logger.Named("lag"),
+	})
 	return writer
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 func listenerMetric(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc(name, help, []string{"listener"}, nil)
+	return describe(name, help, "listener")
 }
 
 // Metrics that every listener has.
@@ -20,11 +20,11 @@ var (
 	sessionsRevoked     = listenerMetric("skiff_listener_sessions_revoked_total", "Connections closed because their SCRAM credential or delegation token was removed.")
 )
 
-func collectListener(out chan<- prometheus.Metric, l Listener, stats kafka.AuthenticationStats) {
-	out <- prometheus.MustNewConstMetric(listenerUnprotected, prometheus.GaugeValue, flag(l.Exposed), l.Name)
+func (out sink) listener(l Listener, stats kafka.AuthenticationStats) {
+	out.gauge(listenerUnprotected, flag(l.Exposed), l.Name)
 	for desc, n := range map[*prometheus.Desc]int64{
 		authSucceeded: stats.Succeeded, authRenewed: stats.Renewed, authFailed: stats.Failed, sessionsExpired: stats.Expired, sessionsRevoked: stats.Revoked,
 	} {
-		out <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), l.Name)
+		out.counter(desc, float64(n), l.Name)
 	}
 }

@@ -3,6 +3,7 @@ package brokerd
 import (
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,12 +11,18 @@ import (
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/series"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // Collector exports a broker's metrics to Prometheus. Metrics that Kafka also has use the names of its JMX exporter, so
 // that existing dashboards work. The others begin with skiff_.
-type Collector struct{ broker *Broker }
+type Collector struct {
+	broker *Broker
+	// mu guards topics.
+	mu     sync.Mutex
+	topics series.Chooser[string]
+}
 
 // NewCollector returns a Collector for a broker.
 func NewCollector(b *Broker) *Collector { return &Collector{broker: b} }
@@ -105,22 +112,53 @@ var metrics = []metric{
 	gauge("skiff_broker_metadata_alarm", "1 if the checksum of this broker's metadata differs from the quorum's.", func(s Status) float64 { return flag(s.Alarm != "") }),
 }
 
-// Metrics with labels. A client cannot add series by naming topics that do not exist.
+// described lists the metrics that are not in metrics.
+var described []*prometheus.Desc
+
+// describe declares a metric. Only the initialization of package variables may call it.
+func describe(name, help string, labels ...string) *prometheus.Desc {
+	desc := prometheus.NewDesc(name, help, labels, nil)
+	described = append(described, desc)
+	return desc
+}
+
+// Metrics with labels whose values no client can choose.
 var (
-	requestCount    = prometheus.NewDesc("kafka_network_requestmetrics_requests_total", "Requests handled, by API.", []string{"request"}, nil)
-	requestTime     = prometheus.NewDesc("skiff_broker_request_seconds_total", "Total time spent handling requests, waiting included, by API.", []string{"request"}, nil)
-	requestLatency  = prometheus.NewDesc("skiff_broker_request_duration_seconds", "Histogram of the time to handle a request, waiting included, by API.", []string{"request"}, nil)
-	topicBytesIn    = prometheus.NewDesc("skiff_broker_topic_bytes_in_total", "Record bytes accepted from producers, by topic.", []string{"topic"}, nil)
-	topicMessagesIn = prometheus.NewDesc("skiff_broker_topic_messages_in_total", "Records accepted from producers, by topic.", []string{"topic"}, nil)
-	topicBytesOut   = prometheus.NewDesc("skiff_broker_topic_bytes_out_total", "Record bytes returned to consumers, by topic.", []string{"topic"}, nil)
-	denials         = prometheus.NewDesc("skiff_broker_authorization_denied_total", "Operations that the ACLs denied, by resource_type. With authorizer.enforce=false they are counted but served.", []string{"resource_type"}, nil)
-	enforcing       = prometheus.NewDesc("skiff_broker_acls_enforced", "1 if this broker rejects the requests that the ACLs deny.", nil, nil)
-	logSize         = prometheus.NewDesc("kafka_log_log_size", "Size of a replica's log in bytes, by topic and partition.", []string{"topic", "partition"}, nil)
-	dirFree         = prometheus.NewDesc("skiff_broker_log_dir_free_bytes", "Free space on the file system of a log directory, by dir.", []string{"dir"}, nil)
-	dirReserve      = prometheus.NewDesc("skiff_broker_log_dir_reserve_bytes", "Free space below which a log directory refuses records, by dir.", []string{"dir"}, nil)
-	dirFull         = prometheus.NewDesc("skiff_broker_log_dir_full", "1 while a log directory refuses records for lack of space, by dir.", []string{"dir"}, nil)
-	dirCapacity     = prometheus.NewDesc("skiff_broker_log_dir_capacity_bytes", "Size of the file system of a log directory, by dir.", []string{"dir"}, nil)
+	requestCount   = describe("kafka_network_requestmetrics_requests_total", "Requests handled, by API.", "request")
+	requestErrors  = describe("kafka_network_requestmetrics_errors_total", "Error codes in responses, by API and error. Each partition or group with an error counts.", "request", "error")
+	requestTime    = describe("skiff_broker_request_seconds_total", "Total time spent handling requests, waiting included, by API.", "request")
+	requestLatency = describe("skiff_broker_request_duration_seconds", "Histogram of the time to handle a request, waiting included, by API.", "request")
+	fetchWork      = describe("skiff_broker_fetch_work_seconds", "Histogram of the time to handle a Fetch without its wait for new records, by request: FetchConsumer or FetchFollower.", "request")
+	fetchWait      = describe("skiff_broker_fetch_wait_seconds_total", "Total time for which Fetch requests waited for new records, by request: FetchConsumer or FetchFollower.", "request")
+	denials        = describe("skiff_broker_authorization_denied_total", "Operations that the ACLs denied, by resource_type. With authorizer.enforce=false they are counted but served.", "resource_type")
+	enforcing      = describe("skiff_broker_acls_enforced", "1 if this broker rejects the requests that the ACLs deny.")
+	followerLag    = describe("skiff_broker_follower_lag_records", "Records that a follower lacks in the partitions that this broker leads. A partition counts once the follower has fetched it from this leader.", "follower")
+	reassigning    = describe("kafka_server_replicamanager_reassigningpartitions", "Partitions led by this broker that are being moved.")
+	bytesToMove    = describe("skiff_broker_reassignment_remaining_bytes", "Estimate of the bytes that new replicas still have to copy from this broker.")
+	dirFree        = describe("skiff_broker_log_dir_free_bytes", "Free space on the file system of a log directory, by dir.", "dir")
+	dirReserve     = describe("skiff_broker_log_dir_reserve_bytes", "Free space below which a log directory refuses records, by dir.", "dir")
+	dirFull        = describe("skiff_broker_log_dir_full", "1 while a log directory refuses records for lack of space, by dir.", "dir")
+	dirCapacity    = describe("skiff_broker_log_dir_capacity_bytes", "Size of the file system of a log directory, by dir.", "dir")
 )
+
+// sink receives the series of one scrape.
+type sink chan<- prometheus.Metric
+
+func (out sink) gauge(desc *prometheus.Desc, value float64, labels ...string) {
+	out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
+}
+
+func (out sink) counter(desc *prometheus.Desc, value float64, labels ...string) {
+	out <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, value, labels...)
+}
+
+func (out sink) histogram(desc *prometheus.Desc, h kafka.Histogram, labels ...string) {
+	buckets := make(map[float64]uint64, len(h.Latency))
+	for i, n := range h.Latency {
+		buckets[kafka.LatencyBuckets[i]] = uint64(n)
+	}
+	out <- prometheus.MustNewConstHistogram(desc, uint64(h.Requests), h.Time.Seconds(), buckets, labels...)
+}
 
 func flag(on bool) float64 {
 	if on {
@@ -152,79 +190,83 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range metrics {
 		out <- m.desc
 	}
-	for _, desc := range []*prometheus.Desc{
-		requestCount, requestTime, requestLatency, topicBytesIn, topicMessagesIn, topicBytesOut, denials, enforcing, logSize, dirFree, dirCapacity, dirReserve, dirFull,
-		listenerUnprotected, authSucceeded, authRenewed, authFailed, sessionsExpired, sessionsRevoked,
-	} {
+	for _, desc := range described {
 		out <- desc
 	}
 }
 
-// Collect implements prometheus.Collector.
-func (c *Collector) Collect(out chan<- prometheus.Metric) {
-	s := c.broker.Status()
+// Collect implements prometheus.Collector. It does not wait for another process, and reads no log.
+func (c *Collector) Collect(to chan<- prometheus.Metric) {
+	b, out := c.broker, sink(to)
+	s := b.Status()
 	for _, m := range metrics {
 		out <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(s))
 	}
-	for _, a := range s.Kafka.APIs {
-		out <- prometheus.MustNewConstMetric(requestCount, prometheus.CounterValue, float64(a.Requests), a.Name)
-		out <- prometheus.MustNewConstMetric(requestTime, prometheus.CounterValue, a.Time.Seconds(), a.Name)
-		if a.Requests > 0 { // most APIs are never used, and each histogram is 20 series
-			out <- latencyHistogram(a)
-		}
-	}
-	for topic, t := range c.broker.server.TopicTraffic() {
-		out <- prometheus.MustNewConstMetric(topicBytesIn, prometheus.CounterValue, float64(t.BytesIn), topic)
-		out <- prometheus.MustNewConstMetric(topicMessagesIn, prometheus.CounterValue, float64(t.MessagesIn), topic)
-		out <- prometheus.MustNewConstMetric(topicBytesOut, prometheus.CounterValue, float64(t.BytesOut), topic)
-	}
-	for _, l := range c.broker.cfg.Listeners {
-		collectListener(out, l, s.Kafka.Authentication[l.Name])
+	out.requests(s.Kafka)
+	out.traffic(b.server.TopicTraffic())
+	for _, l := range b.cfg.Listeners {
+		out.listener(l, s.Kafka.Authentication[l.Name])
 	}
 	c.collectAuthorization(out)
-	collectLogDirs(out, c.broker.replicas.LogDirs(nil))
-	for _, dir := range c.broker.replicas.DirectoryHealth() {
+	out.lag(b.lag.Report())
+
+	dirs, leading := b.replicas.LogDirs(nil), b.replicas.Leading()
+	sizes := sizesOf(dirs)
+	details := c.chooseTopics(sizes)
+	out.sizes(sizes, details)
+	out.offsets(b.metadata.Image(), leading.Partitions, details)
+	out.replication(leading)
+	out.logDirs(dirs)
+	for _, dir := range b.replicas.DirectoryHealth() {
 		path := strings.ToValidUTF8(dir.Path, "?")
-		out <- prometheus.MustNewConstMetric(dirReserve, prometheus.GaugeValue, float64(dir.ReserveBytes), path)
-		out <- prometheus.MustNewConstMetric(dirFull, prometheus.GaugeValue, flag(dir.Full), path)
+		out.gauge(dirReserve, float64(dir.ReserveBytes), path)
+		out.gauge(dirFull, flag(dir.Full), path)
 	}
 }
 
-func (c *Collector) collectAuthorization(out chan<- prometheus.Metric) {
+func (c *Collector) collectAuthorization(out sink) {
 	checker := c.broker.authorizer
-	out <- prometheus.MustNewConstMetric(enforcing, prometheus.GaugeValue, flag(checker != nil && !c.broker.cfg.Access.AuditOnly))
+	out.gauge(enforcing, flag(checker != nil && !c.broker.cfg.Access.AuditOnly))
 	for t := authorizer.TypeTopic; t <= authorizer.TypeUser; t++ {
 		var n uint64
 		if checker != nil {
 			n = checker.Denials(t)
 		}
-		out <- prometheus.MustNewConstMetric(denials, prometheus.CounterValue, float64(n), t.String())
+		out.counter(denials, float64(n), t.String())
 	}
 }
 
-func latencyHistogram(a kafka.APIStats) prometheus.Metric {
-	buckets := make(map[float64]uint64, len(a.Latency))
-	for i, n := range a.Latency {
-		buckets[kafka.LatencyBuckets[i]] = uint64(n)
+func (out sink) requests(s kafka.Stats) {
+	for _, a := range s.APIs {
+		out.counter(requestCount, float64(a.Requests), a.Name)
+		out.counter(requestTime, a.Time.Seconds(), a.Name)
+		if a.Requests > 0 { // most APIs are never used, and each histogram is 20 series
+			out.histogram(requestLatency, a.Histogram, a.Name)
+		}
+		for name, n := range a.Errors {
+			out.counter(requestErrors, float64(n), a.Name, name)
+		}
 	}
-	return prometheus.MustNewConstHistogram(requestLatency, uint64(a.Requests), a.Time.Seconds(), buckets, a.Name)
+	for name, f := range map[string]kafka.FetchStats{"FetchConsumer": s.ConsumerFetches, "FetchFollower": s.FollowerFetches} {
+		out.histogram(fetchWork, f.Work, name)
+		out.counter(fetchWait, f.Idle.Seconds(), name)
+	}
 }
 
-func collectLogDirs(out chan<- prometheus.Metric, dirs []replica.LogDir) {
-	// Two logs can briefly share a name while a topic is re-created. A duplicate series would fail the whole scrape.
-	sizes := map[[2]string]int64{}
+func (out sink) replication(l replica.Leading) {
+	out.gauge(reassigning, float64(l.Reassigning))
+	out.gauge(bytesToMove, float64(l.BytesToMove))
+	for follower, records := range l.FollowerLag {
+		out.gauge(followerLag, float64(records), strconv.Itoa(int(follower)))
+	}
+}
+
+func (out sink) logDirs(dirs []replica.LogDir) {
 	for _, dir := range dirs {
-		if dir.Err != nil {
-			continue // counted as an offline directory
+		if dir.Err == nil { // otherwise it is counted as an offline directory
+			path := strings.ToValidUTF8(dir.Path, "?")
+			out.gauge(dirFree, float64(dir.UsableBytes), path)
+			out.gauge(dirCapacity, float64(dir.TotalBytes), path)
 		}
-		path := strings.ToValidUTF8(dir.Path, "?")
-		out <- prometheus.MustNewConstMetric(dirFree, prometheus.GaugeValue, float64(dir.UsableBytes), path)
-		out <- prometheus.MustNewConstMetric(dirCapacity, prometheus.GaugeValue, float64(dir.TotalBytes), path)
-		for _, r := range dir.Replicas {
-			sizes[[2]string{r.Topic, strconv.Itoa(int(r.ID.Partition))}] += r.SizeBytes
-		}
-	}
-	for labels, size := range sizes {
-		out <- prometheus.MustNewConstMetric(logSize, prometheus.GaugeValue, float64(size), labels[:]...)
 	}
 }

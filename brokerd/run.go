@@ -30,8 +30,8 @@ type running struct {
 	// logs.
 	stopSession, stopMetadata context.CancelFunc
 	session, metadata         sync.WaitGroup
-	// reporting tracks the three reporters, the assigner, the two watchers and the fetchers of OAUTHBEARER
-	// keys. They stop with the session.
+	// reporting tracks the three reporters, the assigner, the two watchers, the lag sampler and the fetchers of
+	// OAUTHBEARER keys. They stop with the session.
 	reporting sync.WaitGroup
 	servers   sync.WaitGroup
 }
@@ -64,6 +64,7 @@ func (b *Broker) start(ctx context.Context) *running {
 	r.reporting.Go(func() { b.reportPositions(sessionCtx) })
 	r.reporting.Go(func() { b.reportHealth(sessionCtx) })
 	r.reporting.Go(func() { b.watchTransactions(sessionCtx) })
+	r.reporting.Go(func() { b.lag.Run(sessionCtx) })
 	r.reporting.Go(func() { b.assigner.run(sessionCtx) })
 	r.reporting.Go(func() { report(b.watchDirectories(sessionCtx)) })
 	b.logger.Info("broker started", "broker", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.online()),

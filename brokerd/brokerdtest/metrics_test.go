@@ -1,11 +1,15 @@
 package brokerdtest_test
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
@@ -69,5 +73,57 @@ func TestMetricsShowTrafficLatencyAndCapacity(t *testing.T) {
 		if _, ok := scrape(t, leader)["skiff_broker_topic_bytes_in_total t"]; ok {
 			t.Error("a deleted topic still has a series")
 		}
+	})
+}
+
+// In virtual time, only waiting takes time.
+func TestFetchMetricsSeparateWaitingFromWork(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 2, nil)
+		c.CreateTopic("t", 1, 2, nil)
+		leader := c.Leader("t", 0)
+		for _, offset := range []int64{0, 0, 7} {
+			askBroker[*kmsg.FetchResponse](t, c, leader, &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 2000, MinBytes: 1, MaxBytes: 1, Topics: []kmsg.FetchRequestTopic{
+				{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{FetchOffset: offset}}},
+			}})
+		}
+		got := scrape(t, leader)
+		wantSeries(t, got, map[string]float64{
+			"skiff_broker_fetch_wait_seconds_total FetchConsumer": 4, "skiff_broker_fetch_work_seconds FetchConsumer": 3,
+			"kafka_network_requestmetrics_errors_total OFFSET_OUT_OF_RANGE Fetch": 1,
+		})
+		if s := leader.Status().Kafka; s.ConsumerFetches.Work.Time+s.FollowerFetches.Work.Time != 0 || s.FollowerFetches.Work.Requests == 0 || s.FollowerFetches.Idle < 3*time.Second {
+			t.Errorf("consumers %+v, followers %+v", s.ConsumerFetches, s.FollowerFetches)
+		}
+	})
+}
+
+func TestMetricsShowAMoveAndALaggingFollower(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 3, nil)
+		c.CreateTopic("t", 1, 2, map[string]*string{"min.insync.replicas": new("1")})
+		replicas := c.Partition("t", 0).Replicas
+		leader, follower, target := c.Leader("t", 0), c.Broker(replicas[1]), c.Broker(elsewhere(c, replicas)[0])
+		client := c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+		produce(t, client, "t", 0, 10)
+		time.Sleep(time.Second)
+		c.Quorum.Net.Partition(leader.Name, follower.Name)
+		c.Quorum.Net.Partition(leader.Name, target.Name)
+		produce(t, client, "t", 0, 5)
+		to := []int32{leader.ID, follower.ID, target.ID}
+		if _, err := kadm.NewClient(client).AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"t": {0: to}}); err != nil {
+			t.Fatal(err)
+		}
+		c.AwaitSame()
+		const moves, bytes = "kafka_server_replicamanager_reassigningpartitions", "skiff_broker_reassignment_remaining_bytes"
+		behind, unknown := fmt.Sprint("skiff_broker_follower_lag_records ", follower.ID), fmt.Sprint("skiff_broker_follower_lag_records ", target.ID)
+		got := scrape(t, leader)
+		wantSeries(t, got, map[string]float64{moves: 1, bytes: got["kafka_log_log_size 0 t"], behind: 5, unknown: absent})
+		c.Heal(leader)
+		awaitReplicas(c, "t", to)
+		time.Sleep(time.Second)
+		wantSeries(t, scrape(t, leader), map[string]float64{moves: 0, bytes: 0, behind: 0, unknown: 0})
 	})
 }

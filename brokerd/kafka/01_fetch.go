@@ -87,7 +87,11 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 		resp.Topics = []kmsg.FetchResponseTopic{}
 		return resp, nil
 	}
-	ask.Buffers = c.conn.fetchBuffers(ask.ReplicaID != replica.ConsumerReplicaID)
+	c.conn.fetching.counters = &s.counters.consumerFetches
+	if ask.ReplicaID != replica.ConsumerReplicaID {
+		c.conn.fetching.counters = &s.counters.followerFetches
+	}
+	ask.Buffers, ask.Idle = c.conn.fetchBuffers(ask.ReplicaID != replica.ConsumerReplicaID), &c.conn.fetching.idle
 	ctx, cancel := yieldMemory(ctx, c.frame)
 	defer cancel()
 	if session := c.conn.session; session != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/lag"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
@@ -25,6 +26,9 @@ import (
 // OFFSET_NOT_AVAILABLE until its high watermark has caught up (KIP-207), or LEADER_NOT_AVAILABLE before version 5.
 //
 // With the replica id -2, any replica responds about its own log, up to its log end offset.
+//
+// A group coordinator adds private tagged fields to measure consumer lag, and needs ClusterAction instead of Describe; see
+// package lag.
 var listOffsetsAPI = api{
 	key:        2,
 	advertised: versions(1, 11),
@@ -67,6 +71,7 @@ type topicPartition struct {
 
 func (s *Server) listOffsets(_ context.Context, c *call, req *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
 	find := c.finder()
+	find.asBroker = c.open && lag.FromCoordinator(req) && c.authorizeBroker()
 	resp := newResponse[*kmsg.ListOffsetsResponse](req)
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, 0, len(req.Topics))
 	twice := repeatedPartitions(req)
@@ -93,6 +98,14 @@ func (s *Server) listOffset(find finder, req *kmsg.ListOffsetsRequest, topic str
 	id, code := find.byName(topic, p.Partition)
 	if code != 0 {
 		out.ErrorCode = code
+		return
+	}
+	if find.asBroker {
+		high, timestamps, err := s.config.Replicas.Backlog(id, p.CurrentLeaderEpoch, lag.Offsets(&p))
+		if out.ErrorCode = s.code(err); err == nil {
+			out.Offset = high
+			lag.SetTimestamps(out, timestamps)
+		}
 		return
 	}
 	if !knowsTimestamp(p.Timestamp, req.Version) {

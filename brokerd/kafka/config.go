@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/series"
 	"github.com/skiffmq/skiff/brokerd/txn"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
@@ -61,6 +62,8 @@ type Config struct {
 	Static topicconfig.Static
 	// Limits bounds the connections and memory that clients can use.
 	Limits Limits
+	// Series bounds the topics in [Server.TopicTraffic].
+	Series series.Limits
 	Logger hclog.Logger
 }
 
@@ -84,6 +87,8 @@ type Replicas interface {
 	DeleteRecords(ctx context.Context, deletions []replica.RecordDeletion) []replica.RecordsDeleted
 	// ListOffset finds an offset by time.
 	ListOffset(id fsm.PartitionID, query replica.ListOffsetQuery) (replica.ListOffsetResult, error)
+	// Backlog returns the high watermark, and the timestamp of the next record for each offset.
+	Backlog(id fsm.PartitionID, leaderEpoch int32, offsets []int64) (high int64, timestamps []int64, err error)
 	// EpochEnd finds where the records of a leader epoch end.
 	EpochEnd(id fsm.PartitionID, currentLeaderEpoch, leaderEpoch int32) (replica.EpochEnd, error)
 	// Isolated reports whether this broker refuses the clients of a partition, because it may have been replaced as its

@@ -74,6 +74,8 @@ type conn struct {
 	requestsRead, requestsHandled uint64
 	// records holds the records of the current Fetch response.
 	records fetchMemory
+	// fetching is zero unless the current request is a Fetch that reads partitions.
+	fetching fetchTiming
 	// session is nil unless the peer is a follower that has opened a fetch session.
 	session *fetchSession
 	// usage is what the current request counts against quotas.
@@ -172,6 +174,7 @@ func (c *conn) respond(req request, resp kmsg.Response) error {
 	if resp == nil {
 		return nil
 	}
+	req.api.counters.errors.observe(resp)
 	if req.header.Key != kmsg.ApiVersions.Int16() {
 		c.resetOnClose(false)
 	}
@@ -359,6 +362,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		if c.complete == nil {
 			req.api.counters.observe(took)
 		}
+		c.fetching.end(took)
 		c.usage.addHandlerTime(req.api.api, took)
 	}()
 	return req.api.serve(ctx, c.server, &call{

@@ -56,14 +56,14 @@ func (c *conn) decode(ctx context.Context, req request) (_ kmsg.Request, items i
 	if err := wire.DecodeRequest(body, req.frame.bytes); err != nil {
 		return nil, 0, err
 	}
-	if found.tags > 0 && !isBetweenBrokers(req.header) {
+	if found.tags > 0 && !isBetweenBrokers(req.header) && req.header.Key != kmsg.ListOffsets.Int16() {
 		dropUnknownTags(reflect.ValueOf(body))
 	}
 	return body, found.items, nil
 }
 
 // dropUnknownTags frees the tagged fields that kmsg does not know. They point into the frame, which a waiting request has
-// released. Only the requests between brokers need them.
+// released. Only the requests between brokers need them, and the ListOffsets of package lag.
 func dropUnknownTags(v reflect.Value) {
 	switch kind := v.Kind(); {
 	case kind == reflect.Pointer:

@@ -110,7 +110,7 @@ func New(config Config) (*Server, error) {
 		opened:     make(chan struct{}),
 	}
 	s.counters.apis = make([]apiCounters, len(s.apis))
-	s.counters.traffic.byTopic = map[fsm.UUID]Traffic{}
+	s.counters.traffic.byTopic, s.counters.traffic.free = map[fsm.UUID]*Traffic{}, s.config.Series.WithDefaults().Topics
 	for i := range s.apis {
 		if s.apis[i].guard.isZero() {
 			return nil, fmt.Errorf("kafka: API %d has no guard", s.apis[i].key)

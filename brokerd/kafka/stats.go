@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,16 +31,33 @@ type Stats struct {
 	Authentication map[string]AuthenticationStats
 	// APIs is sorted by API key.
 	APIs []APIStats
+	// ConsumerFetches and FollowerFetches describe the Fetch requests that were not rejected.
+	ConsumerFetches, FollowerFetches FetchStats
 }
 
 // APIStats holds the counters of one API.
 type APIStats struct {
 	// Name is Kafka's name for the API, for example "Produce".
 	Name string
-	// Requests counts the handled requests.
+	// Histogram has the time in the handler. It includes waiting, but not sending the response.
+	Histogram
+	// Errors counts the error codes in responses, by Kafka's names.
+	Errors map[string]int64
+}
+
+// FetchStats splits the time of Fetch requests.
+type FetchStats struct {
+	// Work has the time in the handler without Idle.
+	Work Histogram
+	// Idle is the total time spent waiting for new records.
+	Idle time.Duration
+}
+
+// Histogram holds the durations of requests.
+type Histogram struct {
+	// Requests counts the requests, and Time is the sum of their durations.
 	Requests int64
-	// Time is the total time in the handler. It includes waiting, but not sending the response.
-	Time time.Duration
+	Time     time.Duration
 	// Latency[i] is the number of requests that took at most LatencyBuckets[i] seconds.
 	Latency [len(LatencyBuckets)]int64
 }
@@ -48,36 +67,79 @@ var LatencyBuckets = [...]float64{.0001, .00025, .0005, .001, .0025, .005, .01, 
 
 // counters are the sources of Stats.
 type counters struct {
-	refused, broken                atomic.Int64
-	throttled, throttleNanoseconds atomic.Int64
-	traffic                        trafficCounters
+	refused, broken                  atomic.Int64
+	throttled, throttleNanoseconds   atomic.Int64
+	traffic                          trafficCounters
+	consumerFetches, followerFetches fetchCounters
 	// apis is parallel to Server.apis.
 	apis []apiCounters
 }
 
 // apiCounters are the sources of APIStats.
 type apiCounters struct {
+	durations
+	errors errorCounts
+}
+
+// durations is the source of a Histogram.
+type durations struct {
 	nanoseconds atomic.Int64
 	// requests has one counter per latency bucket, and a last one for slower requests.
 	requests [len(LatencyBuckets) + 1]atomic.Int64
 }
 
 // observe counts one request.
-func (c *apiCounters) observe(took time.Duration) {
+func (d *durations) observe(took time.Duration) {
 	bucket, _ := slices.BinarySearch(LatencyBuckets[:], took.Seconds())
-	c.requests[bucket].Add(1)
-	c.nanoseconds.Add(int64(took))
+	d.requests[bucket].Add(1)
+	d.nanoseconds.Add(int64(took))
 }
 
-func (c *apiCounters) stats(name string) APIStats {
-	stats := APIStats{Name: name, Time: time.Duration(c.nanoseconds.Load())}
-	for i := range stats.Latency {
-		stats.Requests += c.requests[i].Load()
-		stats.Latency[i] = stats.Requests
+func (d *durations) histogram() Histogram {
+	h := Histogram{Time: time.Duration(d.nanoseconds.Load())}
+	for i := range h.Latency {
+		h.Requests += d.requests[i].Load()
+		h.Latency[i] = h.Requests
 	}
-	stats.Requests += c.requests[len(LatencyBuckets)].Load()
-	return stats
+	h.Requests += d.requests[len(LatencyBuckets)].Load()
+	return h
 }
+
+// fetchCounters are the sources of FetchStats.
+type fetchCounters struct {
+	work            durations
+	idleNanoseconds atomic.Int64
+}
+
+func (c *fetchCounters) stats() FetchStats {
+	return FetchStats{Work: c.work.histogram(), Idle: time.Duration(c.idleNanoseconds.Load())}
+}
+
+// fetchTiming belongs to the Fetch that a connection is handling.
+type fetchTiming struct {
+	counters *fetchCounters
+	idle     time.Duration
+}
+
+// end counts the request if it was a Fetch, and resets t.
+func (t *fetchTiming) end(took time.Duration) {
+	if t.counters != nil {
+		t.counters.work.observe(took - t.idle)
+		t.counters.idleNanoseconds.Add(int64(t.idle))
+		*t = fetchTiming{}
+	}
+}
+
+// kafkaSpelling converts franz-go's name of an API to the name in Kafka's metrics.
+var kafkaSpelling = strings.NewReplacer("SASL", "Sasl", "SCRAM", "Scram", "ACL", "Acl", "ID", "Id", "PartitionAssignments", "PartitionReassignments")
+
+// apiNames maps each API key to Kafka's name.
+var apiNames = sync.OnceValue(func() (names [kmsg.MaxKey + 1]string) {
+	for key := range names {
+		names[key] = kafkaSpelling.Replace(kmsg.NameForKey(int16(key)))
+	}
+	return names
+})
 
 // Stats returns the current counters. It is safe for concurrent use.
 func (s *Server) Stats() Stats {
@@ -94,9 +156,13 @@ func (s *Server) Stats() Stats {
 		Authentication:     s.authenticationStats(),
 		Panics:             s.panics.Count(),
 		InFlightBytes:      s.lanes.inUse(),
+		ConsumerFetches:    s.counters.consumerFetches.stats(),
+		FollowerFetches:    s.counters.followerFetches.stats(),
 	}
+	names := apiNames()
 	for i := range s.apis {
-		stats.APIs = append(stats.APIs, s.counters.apis[i].stats(kmsg.NameForKey(s.apis[i].key)))
+		c := &s.counters.apis[i]
+		stats.APIs = append(stats.APIs, APIStats{Name: names[s.apis[i].key], Histogram: c.histogram(), Errors: c.errors.byName()})
 	}
 	return stats
 }

@@ -50,7 +50,8 @@ func TestCountersOfDeletedTopicsAreDropped(t *testing.T) {
 	for id := range byte(100) { // only id 7 exists
 		ts.countTraffic(uuid(id), Traffic{BytesIn: 1})
 	}
-	if n := len(ts.counters.traffic.byTopic); n > 2 || ts.TopicTraffic()["foo"].BytesIn != 1 || ts.Stats().Traffic.BytesIn != 100 {
-		t.Errorf("%d counters are kept; by topic %v, total %v", n, ts.TopicTraffic(), ts.Stats().Traffic)
+	n := len(ts.counters.traffic.byTopic)
+	if byTopic, _ := ts.TopicTraffic(); n > 2 || byTopic["foo"].BytesIn != 1 || ts.Stats().Traffic.BytesIn != 100 {
+		t.Errorf("%d counters are kept; by topic %v, total %v", n, byTopic, ts.Stats().Traffic)
 	}
 }

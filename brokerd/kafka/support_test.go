@@ -244,6 +244,10 @@ func (f *fakeReplicas) DeleteRecords(ctx context.Context, deletions []replica.Re
 	return f.remove(ctx, deletions)
 }
 
+func (f *fakeReplicas) Backlog(fsm.PartitionID, int32, []int64) (int64, []int64, error) {
+	return 0, nil, replica.ErrNotLeaderOrFollower
+}
+
 func (f *fakeReplicas) ListOffset(id fsm.PartitionID, q replica.ListOffsetQuery) (replica.ListOffsetResult, error) {
 	if f.listOffset != nil {
 		return f.listOffset(id, q)

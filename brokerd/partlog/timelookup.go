@@ -55,6 +55,51 @@ func (l *Log) MaxTimestampOffset() (offset, timestamp int64, epoch int32, ok boo
 	return hit.result(err)
 }
 
+// skippedBatchesMax bounds the batches that NextTimestamp skips.
+const skippedBatchesMax = 1000
+
+// NextTimestamp returns the timestamp of the first record between offset and upTo that is not a transaction marker. An
+// offset below the start of the log counts as the start. It reads only batch headers, so inside a batch it returns the
+// highest timestamp of that batch. After skippedBatchesMax markers, it returns the timestamp of the next one.
+func (l *Log) NextTimestamp(offset, upTo int64) (timestamp int64, ok bool, err error) {
+	err = l.readConsistent(func(v *view, end int64) (err error) {
+		from, to, skipped := max(offset, v.start), min(upTo, end), 0
+		ok = false
+		if l.closed.Load() {
+			return ErrClosed
+		}
+		for _, s := range v.from(from) {
+			if ok || max(from, s.base) >= to {
+				break
+			}
+			position, err := s.seekOffset(max(from, s.base))
+			if err != nil {
+				return err
+			}
+			err = s.visit(position, func(_ File, h recordbatch.Header, _ int64) (more bool, _ error) {
+				if h.LastOffset() >= from && h.LastOffset() < to {
+					timestamp, ok = timestampFrom(h, from), h.RecordCount > 0 && !h.IsControl() || skipped == skippedBatchesMax
+					skipped++
+				}
+				return !ok && h.NextOffset() < to, nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return timestamp, ok && err == nil, err
+}
+
+// timestampFrom estimates the timestamp of the first record of a batch that is at or after offset.
+func timestampFrom(h recordbatch.Header, offset int64) int64 {
+	if offset > h.BaseOffset || h.Attributes&(recordbatch.AttrLogAppendTime|recordbatch.AttrDeleteHorizon) != 0 {
+		return h.MaxTimestamp // with these attributes, BaseTimestamp is not the time of a record
+	}
+	return h.BaseTimestamp
+}
+
 // firstAtOrAfter implements OffsetForTimestamp. Producers choose the timestamps, so segments are not sorted by time and
 // a binary search could miss the first match. It checks the highest timestamp of each segment in order instead.
 func (l *Log) firstAtOrAfter(v *view, end, ts int64) (found, error) {

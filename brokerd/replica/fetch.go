@@ -89,11 +89,20 @@ func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, re
 			return pass.results
 		}
 		req.Buffers.Release()
-		select {
-		case <-w.wake:
-		case <-ctx.Done():
-		}
+		w.await(ctx, req.Idle)
 		pass = read()
+	}
+}
+
+// await waits for a signal or the end of ctx. It adds the time to idle, unless that is nil.
+func (w *waiter) await(ctx context.Context, idle *time.Duration) {
+	begun := time.Now()
+	select {
+	case <-w.wake:
+	case <-ctx.Done():
+	}
+	if idle != nil {
+		*idle += time.Since(begun)
 	}
 }
 

@@ -76,6 +76,8 @@ type FetchRequest struct {
 	Buffers Buffers
 	// Waited, if not nil, is called at the end of a fetch that had to wait, with the time at which the wait began.
 	Waited func(begun time.Time)
+	// Idle, if not nil, grows by the time for which the fetch was blocked until records arrived or MaxWait passed.
+	Idle *time.Duration
 }
 
 // FetchPartition is one partition of a fetch.

@@ -78,6 +78,9 @@ func (s *Shard) Submit(ctx context.Context, call machine.Call) kmsg.Response {
 // Isolated reports whether another broker may have replaced this one as the partition's leader.
 func (s *Shard) Isolated() bool { return s.cfg.Replicas.Isolated(s.id) }
 
+// Serving reports whether the shard is loaded, and this broker is still the partition's leader.
+func (s *Shard) Serving() bool { return s.life.Err() == nil && !s.Loading() && !s.Isolated() }
+
 // LeaderEpoch returns the leader epoch in which the shard runs.
 func (s *Shard) LeaderEpoch() int32 { return s.leaderEpoch }
 

@@ -131,7 +131,7 @@ func (o *outbox[Q, A]) drain(r *route[Q, A]) {
 			}
 		}
 		if conn == nil {
-			if conn, err = o.dial(r.broker); err == nil {
+			if conn, err = o.peers.Connect(o.life, r.broker, o.purpose); err == nil {
 				responses, err = o.exchange(conn, requests)
 			}
 		}
@@ -189,20 +189,21 @@ func (o *outbox[Q, A]) exchange(conn *wire.Conn, requests []Q) ([]A, error) {
 	return responses, err
 }
 
-// dial connects to a broker. It looks up the address each time, because a restarted broker may have a new one.
-func (o *outbox[Q, A]) dial(broker int32) (*wire.Conn, error) {
-	b, ok := o.peers.Image().Broker(broker)
+// Connect connects to a broker. It looks up the address each time, because a restarted broker may have a new one. purpose
+// ends the client id.
+func (p Peers) Connect(ctx context.Context, broker int32, purpose string) (*wire.Conn, error) {
+	b, ok := p.Image().Broker(broker)
 	if !ok {
 		return nil, fmt.Errorf("broker %d is not registered", broker)
 	}
-	l, ok := b.Listener(o.peers.Listener)
+	l, ok := b.Listener(p.Listener)
 	if !ok {
-		return nil, fmt.Errorf("broker %d has no listener %s", broker, o.peers.Listener)
+		return nil, fmt.Errorf("broker %d has no listener %s", broker, p.Listener)
 	}
-	ctx, cancel := context.WithTimeout(o.life, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return wire.Dial(ctx, l.Address(), wire.Options{
-		ClientID: fmt.Sprintf("broker-%d-%s", o.peers.NodeID, o.purpose), Dial: o.peers.Dial, Security: o.peers.Security, BrokerID: broker,
+		ClientID: fmt.Sprintf("broker-%d-%s", p.NodeID, purpose), Dial: p.Dial, Security: p.Security, BrokerID: broker,
 		Timeout: requestTimeout,
 	})
 }

@@ -67,6 +67,10 @@ type Broker struct {
 	StrayFreeBytesMin int64
 	// ProducerExpiration is how long a partition remembers an idle idempotent producer.
 	ProducerExpiration time.Duration
+	// MetricsTopicsMax and MetricsPartitionsMax bound the series of a metric.
+	MetricsTopicsMax, MetricsPartitionsMax int32
+	// LagSampleInterval is how often consumer lag is measured.
+	LagSampleInterval time.Duration
 	// RequestBytesMax is the maximum size of a request.
 	RequestBytesMax int32
 	// ConnectionIdleMax is the idle timeout of client connections. A negative value disables it.
@@ -143,6 +147,9 @@ func (v *Values) broker() (*Broker, error) {
 		DirectoryFailureTimeout:   v.millis("log.dir.failure.timeout.ms"),
 		Transactions:              v.transactions(),
 		ProducerExpiration:        v.millis("producer.id.expiration.ms"),
+		MetricsTopicsMax:          v.int32("admin.metrics.topics.max"),
+		MetricsPartitionsMax:      v.int32("admin.metrics.partitions.max"),
+		LagSampleInterval:         v.millis("admin.metrics.lag.interval.ms"),
 		RequestBytesMax:           v.int32("socket.request.max.bytes"),
 		ConnectionIdleMax:         v.millis("connections.max.idle.ms"),
 		Groups:                    v.groups(),

@@ -45,7 +45,7 @@ type Admin struct {
 	Status func() any
 	// Registry holds the metrics for /metrics. It may be nil.
 	Registry *prometheus.Registry
-	// Access protects /status and /metrics.
+	// Access protects /status, /metrics and the profiles.
 	Access AdminAccess
 }
 
@@ -127,11 +127,20 @@ func ServeAll(listeners []net.Listener, admin Admin, logger hclog.Logger) (stop 
 	}
 }
 
-// NewRegistry returns a registry with the metrics of the Go runtime and of the process.
+// NewRegistry returns a registry with the metrics of the Go runtime, of the process and of its build.
 func NewRegistry() *prometheus.Registry {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildMetric())
 	return registry
+}
+
+func buildMetric() prometheus.Collector {
+	build := ReadBuildInfo()
+	info := prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "skiff_build_info", Help: "Always 1. The labels describe the binary of this process.",
+	}, []string{"version", "revision", "goversion"})
+	info.WithLabelValues(build.Version, build.Revision, build.Go).Set(1)
+	return info
 }
 
 // Addresses returns the bound addresses of the listeners, separated by commas.
@@ -172,6 +181,7 @@ func (a Admin) Handler() http.Handler {
 	mux.HandleFunc("GET /healthz", a.readyz)
 	mux.HandleFunc("GET /status", a.status)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
+	mux.HandleFunc("GET "+profilePath, serveProfile)
 	return mux
 }
 

@@ -28,12 +28,13 @@ type AdminAccess struct {
 	// Image returns the metadata with the ACLs. If it is nil or returns nil, no ACL allows anything.
 	Image func() *fsm.Image
 	// checker is nil without an authorizer.
-	checker *access.Checker
+	checker    *access.Checker
+	superUsers []string
 }
 
 // OpenAdminAccess loads the admin server's certificates, if it has any. The error is a [*exit.Error].
 func OpenAdminAccess(node config.Node, logger hclog.Logger) (a AdminAccess, err error) {
-	a.Token = node.AdminAccess.Token
+	a.Token, a.superUsers = node.AdminAccess.Token, node.Access.SuperUsers
 	if node.Access.Enabled {
 		a.checker = access.NewChecker(node.Access, logger)
 	}
@@ -65,6 +66,12 @@ func (a AdminAccess) guard(bound net.Addr, next http.Handler) http.Handler {
 			http.Error(w, "this page needs a client certificate (admin.tls) or a bearer token (admin.token)", http.StatusUnauthorized)
 			return
 		}
+		if strings.HasPrefix(r.URL.Path, profilePath) {
+			if err := a.authorizeProfile(r, onLoopback); err != nil {
+				http.Error(w, err.Error(), http.StatusForbidden)
+				return
+			}
+		}
 		next.ServeHTTP(w, r)
 	})
 }
@@ -72,10 +79,7 @@ func (a AdminAccess) guard(bound net.Addr, next http.Handler) http.Handler {
 // authorize checks a client with a verified certificate. The pages show the names and the traffic of all topics, so with
 // an authorizer they need Describe on the cluster. Nodes may read them, because they have all metadata anyway.
 func (a AdminAccess) authorize(r *http.Request) error {
-	peer, err := a.TLS.Holder(r.TLS.VerifiedChains[0][0])
-	if err == nil {
-		err = a.TLS.CheckDenied(peer)
-	}
+	peer, err := a.holder(r)
 	cluster := a.TLS.NodePolicy().Cluster
 	if err != nil || a.checker == nil || slices.ContainsFunc(peer.Nodes, func(n principal.Node) bool { return n.Cluster == cluster }) {
 		return err
@@ -90,6 +94,15 @@ func (a AdminAccess) authorize(r *http.Request) error {
 		return fmt.Errorf("this page needs Describe on the cluster; grant it with `skiff acl add --allow-principal '%s' --operation describe --cluster`", peer.Principal)
 	}
 	return nil
+}
+
+// holder returns the holder of the client's verified certificate, and an error if it is denied.
+func (a AdminAccess) holder(r *http.Request) (principal.Peer, error) {
+	peer, err := a.TLS.Holder(r.TLS.VerifiedChains[0][0])
+	if err == nil {
+		err = a.TLS.CheckDenied(peer)
+	}
+	return peer, err
 }
 
 func (a AdminAccess) hasToken(r *http.Request) bool {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/skiffmq/skiff/internal/connlimit"
 )
@@ -59,7 +60,7 @@ func (d *connLimiter) buffer(next http.Handler) http.Handler {
 			return
 		}
 		d.waiting.Remove(conn)
-		a := &bufferedResponse{header: w.Header(), code: http.StatusOK}
+		a := &bufferedResponse{sent: w, code: http.StatusOK}
 		next.ServeHTTP(a, r)
 		d.wait(conn)
 		w.Header().Set("Content-Length", strconv.Itoa(a.body.Len()))
@@ -70,11 +71,17 @@ func (d *connLimiter) buffer(next http.Handler) http.Handler {
 
 // bufferedResponse is an http.ResponseWriter that keeps the response in memory.
 type bufferedResponse struct {
-	header http.Header
-	code   int
-	body   bytes.Buffer
+	// sent is the response to the client.
+	sent http.ResponseWriter
+	code int
+	body bytes.Buffer
 }
 
-func (c *bufferedResponse) Header() http.Header         { return c.header }
+// SetWriteDeadline lets a profile take longer than writeTimeout; see [http.ResponseController].
+func (c *bufferedResponse) SetWriteDeadline(t time.Time) error {
+	return http.NewResponseController(c.sent).SetWriteDeadline(t)
+}
+
+func (c *bufferedResponse) Header() http.Header         { return c.sent.Header() }
 func (c *bufferedResponse) WriteHeader(code int)        { c.code = code }
 func (c *bufferedResponse) Write(p []byte) (int, error) { return c.body.Write(p) }

@@ -73,8 +73,10 @@ func TestReferenceOfMetrics(t *testing.T) {
 	})
 	ofTLS := metricRows(t, tlsfiles.Set{})
 	maps.DeleteFunc(ofQuorum, func(name, _ string) bool { return ofTLS[name] != "" })
+	ofBoth := metricRows(t, buildMetric())
+	maps.Copy(ofBoth, ofTLS)
 	pagetest.Check(t, metricsPage, metricTable("Quorum nodes", ofQuorum)+
-		metricTable("Brokers", metricRows(t, brokerd.NewCollector(nil)))+metricTable("Certificates of both", ofTLS))
+		metricTable("Brokers", metricRows(t, brokerd.NewCollector(nil)))+metricTable("Both", ofBoth))
 }
 
 // An alert on a misspelled metric never fires.

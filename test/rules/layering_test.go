@@ -77,6 +77,8 @@ var layers = []string{
 	"brokerd/group/state/consumer",
 	"brokerd/group/state",
 	"brokerd/group",
+	"brokerd/series",
+	"brokerd/lag",
 	"brokerd/txn/state",
 	"brokerd/txn",
 	"brokerd/kafka",

@@ -45,9 +45,9 @@ func New(limits Limits, budget Budget, random *rand.Rand) *Groups {
 // Size returns the number of groups and of committed offsets.
 func (s *Groups) Size() (groups, offsets int) { return len(s.groups), s.offsets }
 
-// Handle processes ListGroups, [Marker], or one of these requests for a single group: JoinGroup, SyncGroup, Heartbeat,
-// LeaveGroup, OffsetCommit, [TxnCommit], OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups, OffsetDelete,
-// [consumer.Heartbeat], ConsumerGroupDescribe.
+// Handle processes ListGroups, [Marker], [Progress], or one of these requests for a single group: JoinGroup, SyncGroup,
+// Heartbeat, LeaveGroup, OffsetCommit, [TxnCommit], OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups,
+// OffsetDelete, [consumer.Heartbeat], ConsumerGroupDescribe.
 func (s *Groups) Handle(now time.Time, c *machine.Call) machine.Effects {
 	s.now = now
 	if g := s.orderedBy(c.Request); g != nil {
@@ -90,6 +90,8 @@ func (s *Groups) dispatch(c *machine.Call) {
 		s.list(c, req)
 	case *kmsg.DeleteGroupsRequest:
 		s.delete(c, req)
+	case *Progress:
+		s.progress(c, req)
 	default:
 		s.refuse(c, kerr.InvalidRequest)
 	}

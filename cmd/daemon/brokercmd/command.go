@@ -1,6 +1,7 @@
 package brokercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/series"
 	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
@@ -142,6 +144,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
 		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg), ProducerExpiration: cfg.ProducerExpiration,
+		Series: series.Limits{Topics: int(cfg.MetricsTopicsMax), Partitions: cmp.Or(int(cfg.MetricsPartitionsMax), -1)}, LagSampleInterval: cfg.LagSampleInterval,
 		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics, AutoCreated: kafka.TopicDefaults(cfg.Topic), Access: cfg.Access,
 		Groups: groupLimits(cfg.Groups), CommitTimeout: cfg.Groups.CommitTimeout,
 		OffsetsTopic: kafka.CoordinatorTopic{

@@ -135,6 +135,9 @@ func (g *Group) HasRecords() bool {
 // IsEmpty reports whether the group has no members.
 func (g *Group) IsEmpty() bool { return len(g.members) == 0 }
 
+// NumMembers returns the number of members.
+func (g *Group) NumMembers() int { return len(g.members) }
+
 // EmptySince returns when the last member of an empty group left.
 func (g *Group) EmptySince() time.Time { return time.UnixMilli(g.targetEpoch.timeMs) }
 
