@@ -86,11 +86,12 @@ suite() {
 		build_skiff
 		PKG=./test/... report with_race -p 1 -timeout 60m
 		;;
-	long/clients) ## run the Python and Java clients and Kafka's tools, as CI does (needs pip, java 17 and mvn)
+	long/clients) ## run the Python and Java clients and Kafka's tools, as CI does (needs pip, java 17, mvn and prometheus)
 		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)
 		export SKIFF_TEST_CLIENTS
 		verbose 20m TestPythonAndJavaClients ./test/security
 		verbose 20m 'TestOperationsPage/kafka|TestQuorumTool' ./test/operations
+		verbose 20m TestPrometheusScrapesACluster ./test/monitoring
 		;;
 	long/kafka) ## run Apache Kafka's own integration tests (needs a JDK and mvn; RUN=Class or Class#method, ARGS=-help)
 		build_skiff

@@ -18,12 +18,22 @@ const marker = "<!-- `make generate` writes the rest of this page from the code.
 // Check fails the test if the page at path does not end with the generated text. With -rewrite it updates the page.
 func Check(t *testing.T, path, generated string) {
 	t.Helper()
-	if err := update(path, generated, flag.Lookup("rewrite").Value.String() == "true"); err != nil {
+	if err := update(path, marker, generated, rewriting()); err != nil {
 		t.Error(err)
 	}
 }
 
-func update(path, generated string, rewrite bool) error {
+// CheckFile is like Check for a file that is generated as a whole.
+func CheckFile(t *testing.T, path, generated string) {
+	t.Helper()
+	if err := update(path, "", generated, rewriting()); err != nil {
+		t.Error(err)
+	}
+}
+
+func rewriting() bool { return flag.Lookup("rewrite").Value.String() == "true" }
+
+func update(path, marker, generated string, rewrite bool) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err

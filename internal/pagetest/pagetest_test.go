@@ -11,10 +11,10 @@ func TestDriftIsFoundAndRewritten(t *testing.T) {
 	if err := os.WriteFile(path, []byte("# Title\n"+marker+"old\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if update(path, "new\n", false) == nil || update(path, "old\n", false) != nil {
+	if update(path, marker, "new\n", false) == nil || update(path, marker, "old\n", false) != nil {
 		t.Error("only a page that differs must fail, and a check must not change it")
 	}
-	if err := update(path, "new\n", true); err != nil {
+	if err := update(path, marker, "new\n", true); err != nil {
 		t.Fatal(err)
 	}
 	if page, err := os.ReadFile(path); err != nil || string(page) != "# Title\n"+marker+"new\n" {

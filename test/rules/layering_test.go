@@ -129,6 +129,7 @@ var layers = []string{
 	"test/moves",
 	"test/operations",
 	"test/security",
+	"test/monitoring",
 	"test/programs",
 	"test/rules",
 }
