@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/shard"
@@ -20,7 +21,9 @@ type Progress struct {
 func (c *Coordinator) Progress(ctx context.Context) []Progress {
 	var all []Progress
 	for _, s := range c.shards.All() {
-		if groups := progressOf(ctx, s); len(groups) > 0 {
+		// Records that a tool has written can put a group into a second partition. No request reaches that copy.
+		groups := slices.DeleteFunc(progressOf(ctx, s), func(g state.GroupProgress) bool { return c.shards.Find(g.Group) != s })
+		if len(groups) > 0 {
 			all = append(all, Progress{Groups: groups, Coordinated: s.Serving})
 		}
 	}

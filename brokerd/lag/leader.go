@@ -53,6 +53,9 @@ func (s *Sampler) askLeaders(ctx context.Context, img *fsm.Image, ends map[fsm.P
 		})
 	}
 	for _, e := range own {
+		if ctx.Err() != nil {
+			break
+		}
 		if high, timestamps, err := s.cfg.Backlog(e.id, e.leaderEpoch, e.offsets); err == nil { // otherwise the lag is unknown
 			e.high, e.timestamps = high, timestamps
 		}

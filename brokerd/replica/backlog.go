@@ -10,7 +10,7 @@ import (
 
 // Backlog returns the high watermark of a partition that this broker leads. For each offset it also returns the timestamp
 // of the next record that a consumer would get; see [partlog.Log.NextTimestamp]. If there is no such record, the timestamp
-// is math.MaxInt64.
+// is math.MaxInt64. It is -1 if the record has none or cannot be read, so one damaged batch does not hide all lag.
 func (m *Manager) Backlog(id fsm.PartitionID, leaderEpoch int32, offsets []int64) (high int64, timestamps []int64, err error) {
 	p, err := m.partition(id)
 	if err != nil {
@@ -21,11 +21,13 @@ func (m *Manager) Backlog(id fsm.PartitionID, leaderEpoch int32, offsets []int64
 	}
 	timestamps = make([]int64, len(offsets))
 	for i, offset := range offsets {
-		timestamp, found, err := p.log.NextTimestamp(offset, high)
-		if err != nil {
-			return 0, nil, p.readFailed(offset, fmt.Errorf("look up offset %d in %s: %w: %w", offset, p.name(), ErrStorage, err))
-		}
-		if timestamps[i] = timestamp; !found {
+		switch timestamp, found, err := p.log.NextTimestamp(offset, high); {
+		case err != nil:
+			_ = p.readFailed(offset, fmt.Errorf("look up offset %d in %s: %w: %w", offset, p.name(), ErrStorage, err)) // it reports the damage
+			timestamps[i] = -1
+		case found:
+			timestamps[i] = timestamp
+		default:
 			timestamps[i] = math.MaxInt64
 		}
 	}

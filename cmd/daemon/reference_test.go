@@ -89,7 +89,10 @@ func TestAlertsAndQueriesUseExistingMetrics(t *testing.T) {
 		}
 		text += string(b)
 	}
-	for _, name := range regexp.MustCompile(`\b(kafka|skiff)_\w+`).FindAllString(text, -1) {
+	for _, name := range regexp.MustCompile(`\b(kafka|skiff)_\w+\*?`).FindAllString(text, -1) {
+		if name == "kafka_exporter" || strings.HasSuffix(name, "*") {
+			continue // a program, or a prefix
+		}
 		if !strings.Contains(text, "\n| `"+strings.TrimSuffix(name, "_bucket")+"` |") {
 			t.Errorf("%s is not in the tables of docs/reference/metrics.md", name)
 		}

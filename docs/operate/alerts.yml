@@ -199,7 +199,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "More than one login per second fails on {{ $labels.listener }}. The audit log of the brokers has the addresses."
+          summary: "More than one login per second fails on {{ $labels.listener }}. Check whether a password has changed. The audit log of the brokers has the addresses."
           command: skiff history --since 1h
       - alert: SkiffCertificateExpiresSoon
         expr: skiff_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
