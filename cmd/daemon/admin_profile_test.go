@@ -17,23 +17,26 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
+// serveNode returns the URL of an admin server with a node's settings.
+func serveNode(t *testing.T, node config.Node) string {
+	a, err := OpenAdminAccess(node, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	url := serve(t, Admin{Access: a})
+	if a.TLS != nil {
+		return strings.Replace(url, "http", "https", 1)
+	}
+	return url
+}
+
 func TestProfilesNeedASuperUser(t *testing.T) {
 	ca := pkitest.New(t)
 	files := ca.Write(t.TempDir(), ca.Issue(pki.Broker(1, "127.0.0.1")))
 	withTLS := config.AdminAccess{Token: "right", TLS: &tlsfiles.Config{
 		Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert}, Trust: tlsfiles.Source{File: files.CA}, ClientAuth: tls.VerifyClientCertIfGiven,
 	}}
-	start := func(node config.Node) string {
-		a, err := OpenAdminAccess(node, hclog.NewNullLogger())
-		if err != nil {
-			t.Fatal(err)
-		}
-		url := serve(t, Admin{Access: a})
-		if a.TLS != nil {
-			return strings.Replace(url, "http", "https", 1)
-		}
-		return url
-	}
+	start := func(node config.Node) string { return serveNode(t, node) }
 	admins := access.Settings{SuperUsers: []string{"User:CN=admin"}}
 	open, byToken := start(config.Node{}), start(config.Node{AdminAccess: config.AdminAccess{Token: "right"}})
 	withACLs, withAdmins := start(config.Node{Access: access.Settings{Enabled: true}}), start(config.Node{Access: admins})
@@ -77,9 +80,12 @@ func TestProfilesNeedASuperUser(t *testing.T) {
 			t.Errorf("case %d, %s: got %d, want %d", i, c.url, response.StatusCode, c.want)
 		}
 	}
+}
+
+func TestAnOpenPortBeyondLoopbackServesNoProfiles(t *testing.T) {
 	exposed := httptest.NewRecorder()
-	AdminAccess{}.guard(&net.TCPAddr{IP: net.IPv4zero}, Admin{}.Handler()).ServeHTTP(exposed, httptest.NewRequest(http.MethodGet, heap, nil))
+	AdminAccess{}.guard(&net.TCPAddr{IP: net.IPv4zero}, Admin{}.Handler()).ServeHTTP(exposed, httptest.NewRequest(http.MethodGet, profilePath+"heap", nil))
 	if exposed.Code != http.StatusForbidden {
-		t.Errorf("an open port beyond loopback responds with %d", exposed.Code)
+		t.Errorf("got %d, want 403", exposed.Code)
 	}
 }

@@ -186,7 +186,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A request hit a bug on {{ $labels.instance }}. Please report the stack trace from its log."
-          command: skiff debug bundle
+          command: skiff version
       - alert: SkiffUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[1h]) > 0
         for: 0m

@@ -134,7 +134,7 @@ func (n number) panel() *stat.PanelBuilder {
 	}
 	return stat.NewPanelBuilder().Title(n.title).Description(n.help).Unit(n.unit).Height(3).Datasource(source).
 		WithTarget(prometheus.NewDataqueryBuilder().RefId("A").Expr(inCluster(n.query)).Instant()).
-		ReduceOptions(common.NewReduceDataOptionsBuilder().Calcs([]string{"lastNotNull"})).GraphMode(common.BigValueGraphModeNone).
+		ReduceOptions(common.NewReduceDataOptionsBuilder().Calcs([]string{"lastNotNull"})).GraphMode(common.BigValueGraphModeNone).Orientation(common.VizOrientationAuto).
 		ColorScheme(dashboard.NewFieldColorBuilder().Mode(dashboard.FieldColorModeIdThresholds)).
 		Thresholds(dashboard.NewThresholdsConfigBuilder().Mode(dashboard.ThresholdsModeAbsolute).Steps(n.steps))
 }
