@@ -10,6 +10,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
@@ -38,6 +39,8 @@ type Console struct {
 	pages []page
 	// templates has a *sync.Pool of *renderer for each template name.
 	templates sync.Map
+	// origins is what the access page has read of the history, or nil.
+	origins atomic.Pointer[inspect.Origins]
 	// streams has one element for each open /events.
 	streams chan struct{}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/console/login"
 )
 
 // eventStream is an open /events. It keeps what the last events said.
@@ -117,13 +118,16 @@ func TestServeEndsWithOpenStreams(t *testing.T) {
 		}
 		c, served := New(s.console.cfg), make(chan error)
 		ctx, stop := context.WithCancel(t.Context())
-		go func() { served <- c.Serve(ctx, listener, c) }()
+		go func() { served <- c.Serve(ctx, listener, Access{Users: login.Users{Password: consolePassword}}) }()
 		browser := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			return network.Host("browser").Dial(ctx, address)
 		}}
 		defer browser.CloseIdleConnections()
 		for i := range streamsMax + 1 {
-			resp, err := browser.RoundTrip(httptest.NewRequest(http.MethodGet, "http://web:9600/events", nil))
+			req := httptest.NewRequest(http.MethodGet, "http://web:9600/events", nil)
+			req.Host = "localhost"
+			req.SetBasicAuth(login.Admin, consolePassword)
+			resp, err := browser.RoundTrip(req)
 			if err != nil {
 				t.Fatal(err)
 			}

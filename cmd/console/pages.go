@@ -39,6 +39,7 @@ func pages() []page {
 		// Groups and transactions.
 
 		// Access.
+		{path: "/access", template: "access", nav: "Access", load: (*Console).accessPage},
 
 		// The history and the search.
 		{path: "/changes", template: "changes", nav: "Changes", load: (*Console).changesPage},

@@ -100,6 +100,13 @@ func (c *Cluster) Close() {
 	}
 }
 
+// ReloadCertificates follows the renewals of the client's certificate files until ctx ends.
+func (c *Cluster) ReloadCertificates(ctx context.Context) {
+	if store := cmp.Or(c.cfg.Credentials.QuorumTLS, c.cfg.Credentials.BrokerTLS); store != nil { // one file gives one store
+		store.Watch(ctx, nil)
+	}
+}
+
 // ClusterID returns the cluster id, or "" if it is not known yet.
 func (c *Cluster) ClusterID() string {
 	if c.quorum == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // Grants is the part of the metadata that controls access. From a full image it has secrets, so show only [Grants.Review].
@@ -197,7 +198,7 @@ func (c *Cluster) Tokens(ctx context.Context, img *fsm.Image) (list []*fsm.Token
 		return list, err
 	}
 	resp, err := c.quorum.ListDelegationTokens(ctx, &controllerv1.ListDelegationTokensRequest{}) // brokers answer only after a login
-	if err != nil {
+	if err != nil && client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_AUTH_DISABLED {
 		return nil, advice.QuorumError("list delegation tokens", err)
 	}
 	for _, t := range resp.GetTokens() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -20,13 +21,20 @@ func consoleCommand() *cobra.Command {
 earlier moment. The console changes nothing; it shows the command for each change. It runs until
 SIGINT or SIGTERM, and also starts while the cluster is down.
 
-It needs Describe on the cluster. The health, the time line and the changes come from the quorum.
-With only --bootstrap-server, it shows groups, transactions and records.`,
-		Example: "  skiff console\n  skiff console --controllers c1:9093,c2:9093,c3:9093 --listen 127.0.0.1:8080",
+It needs Describe on the cluster, and on all topics, groups and transactional ids. The health, the
+time line and the changes come from the quorum. With only --bootstrap-server, it shows groups,
+transactions and records.
+
+On loopback it has no login. Any other address needs --auth-sasl, --auth-file, or a password for
+the user admin in SKIFF_CONSOLE_PASSWORD. Records are then read with the rights of the user who
+logged in. See docs/operate/security.md.`,
+		Example: "  skiff console\n  skiff console --controllers c1:9093,c2:9093,c3:9093 --listen 127.0.0.1:8080\n" +
+			"  skiff console --listen :9600 --auth-sasl SCRAM-SHA-512 --tls-cert tls.crt --tls-key tls.key",
 	}
 	f := addFinder(cmd)
 	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
-	address := cmd.Flags().String("listen", "127.0.0.1:9600", "serve the pages on this `host:port`; port 0 chooses a free one")
+	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
+	access := addConsoleAccess(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cluster, err := f.openCluster()
 		if err != nil {
@@ -39,9 +47,13 @@ With only --bootstrap-server, it shows groups, transactions and records.`,
 		if err != nil {
 			return err
 		}
+		defer listener.Close()
+		if err := access.open(ctx, cluster, listener.Addr(), cmd.ErrOrStderr()); err != nil {
+			return err
+		}
 		c := console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout})
-		fmt.Fprintf(cmd.OutOrStdout(), "The console is at http://%s\n", listener.Addr())
-		return c.Serve(ctx, listener, c)
+		fmt.Fprintf(cmd.OutOrStdout(), "The console is at %s\n", access.url(listener.Addr()))
+		return c.Serve(ctx, listener, access.Access)
 	}
 	return cmd
 }
