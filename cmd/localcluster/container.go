@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -21,8 +22,8 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
-// Container supervises the processes of one container (ADR 0054). Unlike [Run] it never restarts a child: when one exits, the
-// container exits with the same code, and the engine's restart policy applies.
+// Container supervises the processes of one container (ADR 0054). Unlike [Run] it never restarts a child: when a node exits, the
+// container exits with the same code, and the engine's restart policy applies. A failure of the console stops no node.
 type Container struct {
 	// Config selects the roles and configures them.
 	Config *config.Container
@@ -30,6 +31,8 @@ type Container struct {
 	Executable string
 	// NoInit leaves a new quorum uninitialised, so that a snapshot can be restored into it.
 	NoInit bool
+	// ConsoleAddress is where the console listens. If it is empty, the container runs no console.
+	ConsoleAddress string
 	// OnReady is called once, when all roles are ready.
 	OnReady func()
 	// Logger receives the supervisor's events. The children write to the same standard error.
@@ -43,6 +46,9 @@ type Container struct {
 	children    []child // running, in start order
 	exits       chan os.Signal
 }
+
+// console is the role of the child that runs `skiff console`.
+const console = "console"
 
 type child struct {
 	role    string
@@ -87,6 +93,9 @@ func (c *Container) supervise(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := c.maybeStartConsole(); err != nil {
+		return err
+	}
 	quorumFound := make(chan error, 1)
 	background.Go(func() { quorumFound <- c.awaitQuorum(ctx) })
 	for {
@@ -99,7 +108,7 @@ func (c *Container) supervise(ctx context.Context) error {
 				return err
 			}
 		case <-hangups:
-			err = signalAll(c.children, syscall.SIGHUP)
+			err = signalAll(slices.DeleteFunc(slices.Clone(c.children), func(ch child) bool { return ch.role == console }), syscall.SIGHUP)
 		case err = <-quorumFound:
 			if ctx.Err() != nil {
 				return nil
@@ -125,6 +134,25 @@ func (c *Container) start(role string, node config.Node) error {
 	if len(c.Config.Nodes()) > 1 {
 		cmd.Env = append(cmd.Env, config.CombinedVariable+"=1")
 	}
+	return c.startChild(role, cmd)
+}
+
+// maybeStartConsole starts the console before the quorum is ready, because it shows why the quorum is not. It reads its
+// password and the container's certificate from the environment.
+func (c *Container) maybeStartConsole() error {
+	if c.ConsoleAddress == "" {
+		return nil
+	}
+	cmd := exec.Command(c.Executable, console, "--listen", c.ConsoleAddress, "--controllers", strings.Join(c.Config.Nodes()[0].BootstrapServers, ","))
+	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), "SKIFF_CONTAINER=1")
+	if err := c.startChild(console, cmd); err != nil {
+		return err
+	}
+	c.Logger.Info("console started", "address", c.ConsoleAddress, "pid", cmd.Process.Pid)
+	return nil
+}
+
+func (c *Container) startChild(role string, cmd *exec.Cmd) error {
 	if c.memoryLimit != math.MaxInt64 {
 		cmd.Env = append(cmd.Env, fmt.Sprintf("GOMEMLIMIT=%d", c.memoryShare(role)))
 	}
@@ -138,10 +166,19 @@ func (c *Container) start(role string, node config.Node) error {
 // supervisorBytes is the memory reserved for the supervisor and one health check.
 const supervisorBytes = 16 << 20
 
+// consoleBytesMax is enough for a console of a cluster with 10,000 partitions.
+const consoleBytesMax = 256 << 20
+
 // memoryShare returns the memory limit of a child. Without it, each process would plan to use the whole container.
 func (c *Container) memoryShare(role string) int64 {
 	available := max(c.memoryLimit-supervisorBytes, c.memoryLimit/2)
+	forConsole := min(available/4, consoleBytesMax)
+	if c.ConsoleAddress != "" {
+		available -= forConsole
+	}
 	switch {
+	case role == console:
+		return forConsole
 	case len(c.Config.Nodes()) == 1:
 		return available
 	case role == Quorum:
@@ -160,7 +197,12 @@ func (c *Container) reap() (exited bool, failure error) {
 			return exited, failure
 		}
 		if i := slices.IndexFunc(c.children, func(ch child) bool { return ch.process.Pid == pid }); i >= 0 {
-			exited, failure = true, cmp.Or(failure, exitFailure(daemonName(c.children[i].role), status))
+			err := exitFailure(daemonName(c.children[i].role), status)
+			if c.children[i].role != console {
+				exited, failure = true, cmp.Or(failure, err)
+			} else if err != nil && status.Signal() != syscall.SIGTERM {
+				c.Logger.Error("the console has stopped; the nodes keep running", "error", err, "fix", "restart the container to start it again")
+			}
 			c.children = slices.Delete(c.children, i, i+1)
 		}
 	}

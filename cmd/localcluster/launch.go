@@ -41,10 +41,13 @@ func (l *launcher) start(s Spec, where layout) (*exec.Cmd, error) {
 
 // daemonName is the subcommand of a role.
 func daemonName(role string) string {
-	if role == Quorum {
+	switch role {
+	case Quorum:
 		return "quorumd"
+	case Broker:
+		return "brokerd"
 	}
-	return "brokerd"
+	return role
 }
 
 // childEnvironment removes configuration variables. A KAFKA_NODE_ID in the user's shell would otherwise override every

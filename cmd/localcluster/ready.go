@@ -18,6 +18,8 @@ type Ready struct {
 	TLSServers []string `json:"tls_servers,omitempty"`
 	// Controllers are host:port of the quorum nodes.
 	Controllers []string `json:"controllers"`
+	// Console is the URL of the console, if it runs.
+	Console string `json:"console,omitempty"`
 	// Data is the cluster's directory.
 	Data string `json:"data"`
 	// PID of `skiff up`.
@@ -72,7 +74,7 @@ func (c *cluster) announce() error {
 	if c.options.ReadyFile != "" {
 		ready := Ready{
 			BootstrapServers: addresses(ofRole(c.state.Nodes, Broker)), Controllers: addresses(ofRole(c.state.Nodes, Quorum)),
-			TLSServers: c.state.TLSAddresses(), Data: c.where.dir, PID: os.Getpid(), Nodes: nodes,
+			TLSServers: c.state.TLSAddresses(), Console: c.console, Data: c.where.dir, PID: os.Getpid(), Nodes: nodes,
 		}
 		data, err := json.MarshalIndent(ready, "", "  ")
 		if err != nil {
@@ -91,6 +93,7 @@ func (c *cluster) announce() error {
 		}
 		fmt.Fprintf(c.options.Stdout, "\nready: bootstrap server %s, data %s, Ctrl-C stops the cluster\n", brokers[0].Address(), c.where.dir)
 	}
+	c.printConsole()
 	return nil
 }
 

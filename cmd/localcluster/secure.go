@@ -40,9 +40,11 @@ func (s Secrets) KcatConfig() string { return s.path("kcat.conf") }
 
 // Password returns the password that the super user was created with.
 func (s Secrets) Password() (string, error) {
-	data, err := os.ReadFile(s.path("admin.password"))
+	data, err := os.ReadFile(s.passwordFile())
 	return strings.TrimSpace(string(data)), err
 }
+
+func (s Secrets) passwordFile() string { return s.path("admin.password") }
 
 func (s Secrets) path(name string) string { return filepath.Join(string(s), name) }
 
@@ -61,7 +63,7 @@ func (s Secrets) prepare(nodes []Spec) error {
 	password, err := s.Password()
 	if errors.Is(err, fs.ErrNotExist) {
 		password = rand.Text()
-		err = writeFile(s.path("admin.password"), []byte(password+"\n"))
+		err = writeFile(s.passwordFile(), []byte(password+"\n"))
 	}
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,6 +56,10 @@ type Options struct {
 	OnReady func([]Node)
 	// Init initialises a quorum of the given nodes. It must be idempotent.
 	Init func(ctx context.Context, voters []Spec) error
+	// Console, if not nil, serves the console on a listener until ctx ends. It is called when all nodes are ready.
+	Console func(ctx context.Context, listener net.Listener, state State) error
+	// ConsolePort is the console's port. 0 means 9600, shifted like the other ports, or a free one if that is taken.
+	ConsolePort int
 	// Stdout receives the table of nodes, and Stderr receives events.
 	Stdout, Stderr io.Writer
 }
@@ -72,6 +77,13 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, wires.remove()) }()
+	listener, err := o.listenConsole(state)
+	if err != nil {
+		return err
+	}
+	if listener != nil {
+		defer listener.Close()
+	}
 	c := newCluster(abort, o, where, state, wires)
 	defer func() {
 		stopErr := c.stop()
@@ -89,6 +101,9 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 			return nil // interrupted during startup
 		}
 		return err
+	}
+	if listener != nil {
+		defer c.startConsole(ctx, listener)()
 	}
 	if err := c.announce(); err != nil {
 		return err
@@ -184,6 +199,7 @@ type cluster struct {
 	state   State
 	launch  *launcher
 	network *network // nil without namespaces
+	console string   // its URL, or empty
 	nodes   []*node
 	byName  map[string]*node
 	quit    chan struct{}

@@ -41,6 +41,8 @@ type Options struct {
 	Namespaces bool
 	// Secure turns on TLS, SASL and the authorizer, as `skiff up --secure` does.
 	Secure bool
+	// Console starts the console, as `skiff up` does by default. See Cluster.Console.
+	Console bool
 	// Level is the initial level of skiff.version; 0 means the newest.
 	Level int32
 	// Dir of the cluster's data; empty for a new one.
@@ -137,6 +139,9 @@ func (c *Cluster) arguments(readyFile string) []string {
 	}
 	if c.options.Secure {
 		args = append(args, "--secure")
+	}
+	if !c.options.Console && c.options.Binary == "" { // an older binary lacks the flag
+		args = append(args, "--no-console")
 	}
 	if c.options.Level > 0 {
 		args = append(args, "--level", fmt.Sprint(c.options.Level))
@@ -246,6 +251,9 @@ func (c *Cluster) BootstrapServers() []string { return slices.Clone(c.ready.Boot
 
 // Controllers are host:port of the quorum nodes.
 func (c *Cluster) Controllers() []string { return slices.Clone(c.ready.Controllers) }
+
+// Console is the URL of the console, without a trailing slash. It is empty without Options.Console.
+func (c *Cluster) Console() string { return c.ready.Console }
 
 // Skiff runs the tool on this cluster and returns its standard output.
 func (c *Cluster) Skiff(args ...string) (string, error) { return c.SkiffWithInput("", args...) }

@@ -18,6 +18,12 @@ import (
 // startContainer runs the image's command as a plain process. Node 101 on c1 is the only voter.
 func (s *site) startContainer(name string, id int32, roles ...string) {
 	s.t.Helper()
+	s.launchContainer(name, id, roles)
+}
+
+// launchContainer is like startContainer, with more variables.
+func (s *site) launchContainer(name string, id int32, roles []string, env ...string) {
+	s.t.Helper()
 	var listeners, admin []string
 	for _, role := range roles {
 		if admin = append(admin, s.address(name+role+"admin")); role == "controller" {
@@ -32,6 +38,7 @@ func (s *site) startContainer(name string, id int32, roles ...string) {
 		fmt.Sprint("KAFKA_NODE_ID=", id), "KAFKA_PROCESS_ROLES=" + strings.Join(roles, ","), "KAFKA_LOG_DIRS=" + m.data,
 		"KAFKA_LISTENERS=" + strings.Join(listeners, ","), "KAFKA_CONTROLLER_QUORUM_VOTERS=101@" + s.address("c1"), "SKIFF_ADMIN_LISTENERS=" + strings.Join(admin, ","),
 	}
+	cmd.Env = append(cmd.Env, env...)
 	s.machines[name] = m
 	s.launch(name, cmd)
 }

@@ -1,12 +1,14 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/console/login"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
@@ -21,6 +23,7 @@ func containerCommand() *cobra.Command {
 /mnt/shared/config/server.properties. Without configuration it runs a single-node cluster on port 9092.
 
 A new quorum is initialised as soon as all voters are running. See docs/use/install.md.
+With SKIFF_CONSOLE_PASSWORD it also runs the console on port 9600, for the user admin.
 
 To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 		Args: noArgs,
@@ -28,6 +31,9 @@ To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 			ctx, abort, stop := untilSignal(cmd.Context())
 			defer stop()
 			if c.Config, err = config.LoadContainer("/", os.Environ()); err != nil {
+				return err
+			}
+			if c.ConsoleAddress, err = containerConsoleAddress(); err != nil {
 				return err
 			}
 			if c.Executable, err = os.Executable(); err != nil {
@@ -48,6 +54,16 @@ To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 	cmd.Flags().BoolVar(&c.NoInit, "no-init", false, "do not initialise a new quorum; use this to restore a snapshot")
 	cmd.Flags().StringVar(&readyMessage, "ready-message", "container ready", "`TEXT` to log when all roles are ready")
 	return cmd
+}
+
+// containerConsoleAddress returns "" unless the console has a password. A published port reaches the container from
+// outside its loopback, so the variable that starts the console is also its login.
+func containerConsoleAddress() (string, error) {
+	password, err := consolePassword()
+	if err != nil || password == "" {
+		return "", err
+	}
+	return cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), ":9600"), login.Users{Password: password}.Check()
 }
 
 // inContainerImage reports whether this process runs in Skiff's container image, which sets the variable.

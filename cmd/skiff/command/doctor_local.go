@@ -18,7 +18,7 @@ func (f *finder) fetchLocalFixes(ctx context.Context) inspect.LocalFixes {
 		return inspect.LocalFixes{}
 	}
 	flags := ""
-	if f.dataFlag() {
+	if f.dataFlag() && f.data != dataDefault() {
 		flags = " --data " + f.data
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.timeout/10)

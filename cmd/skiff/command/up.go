@@ -16,7 +16,7 @@ import (
 )
 
 func upCommand() *cobra.Command {
-	o, level := localcluster.Options{}, int32(0)
+	o, level, noConsole := localcluster.Options{}, int32(0), false
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run a local cluster for development and testing",
@@ -24,7 +24,10 @@ func upCommand() *cobra.Command {
 If the data directory already contains a cluster, that cluster is started again.
 
 Brokers listen on ports 9092, 9192, 9292, ..., and quorum nodes on 9093, 9193, 9293, ... Use --port
-to shift all ports.`,
+to shift all ports.
+
+The console is at http://127.0.0.1:9600, or on a free port if that is taken. The last line of the
+output has its address.`,
 		Example: `  skiff up
   skiff up --secure
   skiff up --brokers 6 --racks a,b,c
@@ -45,24 +48,39 @@ to shift all ports.`,
 			if o.Data == "" {
 				return exit.Usage("write --data DIRECTORY", "--data is empty")
 			}
-			for _, n := range []struct {
-				name  string
-				value *int
-				least int
-			}{{"controllers", &o.Controllers, 1}, {"brokers", &o.Brokers, 0}, {"port", &o.Port, 0}} {
-				switch {
-				case !cmd.Flags().Changed(n.name):
-					*n.value = localcluster.Unset
-				case *n.value < n.least:
-					return exit.Usage(cmd.CommandPath()+" --help", "--%s is %d, and must be at least %d", n.name, *n.value, n.least)
-				}
+			if err := checkUpNumbers(cmd, &o); err != nil {
+				return err
+			}
+			if !noConsole {
+				o.Console = localConsole(o.Data, o.Stderr)
 			}
 			return localcluster.Run(ctx, abort, o)
 		},
 	}
 	addUpFlags(cmd.Flags(), &o)
 	cmd.Flags().Int32Var(&level, "level", 0, "start a new cluster at this `LEVEL` of skiff.version (default: the highest)")
+	cmd.Flags().BoolVar(&noConsole, "no-console", false, "do not start the console")
 	return cmd
+}
+
+// checkUpNumbers also marks the numbers that were not given.
+func checkUpNumbers(cmd *cobra.Command, o *localcluster.Options) error {
+	for _, n := range []struct {
+		name         string
+		value        *int
+		least, unset int
+	}{
+		{"controllers", &o.Controllers, 1, localcluster.Unset}, {"brokers", &o.Brokers, 0, localcluster.Unset},
+		{"port", &o.Port, 0, localcluster.Unset}, {"console-port", &o.ConsolePort, 1, 0},
+	} {
+		switch {
+		case !cmd.Flags().Changed(n.name):
+			*n.value = n.unset
+		case *n.value < n.least:
+			return exit.Usage(cmd.CommandPath()+" --help", "--%s is %d, and must be at least %d", n.name, *n.value, n.least)
+		}
+	}
+	return nil
 }
 
 func addUpFlags(f *pflag.FlagSet, o *localcluster.Options) {
@@ -70,6 +88,7 @@ func addUpFlags(f *pflag.FlagSet, o *localcluster.Options) {
 	f.IntVar(&o.Brokers, "brokers", 3, "number of brokers")
 	f.StringVar(&o.Data, "data", dataDefault(), "`DIRECTORY` for the cluster's data and logs (env SKIFF_DATA)")
 	f.IntVar(&o.Port, "port", 9092, "port of the first broker; 0 picks free ports and reuses them on later starts")
+	f.IntVar(&o.ConsolePort, "console-port", 0, "`PORT` of the console (default: 9600, shifted by --port, or a free port if that is taken)")
 	f.StringSliceVar(&o.Racks, "racks", nil, "`RACKS` to assign to the brokers round-robin, for example a,b,c")
 	f.BoolVar(&o.Secure, "secure", false, "create a cluster with TLS, SASL and ACLs, and print how to connect")
 	f.BoolVar(&o.Namespaces, "network-namespaces", false, "run each node in its own network namespace, for skiff node isolate (requires Linux and root)")
