@@ -45,7 +45,7 @@ type FollowConfig struct {
 	// StopOnDenial makes Follow return a denial. A broker retries instead, because an operator may grant the right.
 	StopOnDenial bool
 	// Public asks for the metadata without its secrets, for [fsm.FoldPublic]. That needs only Describe on the cluster.
-	// Follow then returns ErrOlderNode if the source cannot send it.
+	// Follow then returns ErrOlderNode if a node has an older build, and the others fail too.
 	Public bool
 }
 
@@ -137,7 +137,7 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 			f.retryAfter[addr] = time.Now().Add(sourceRetryDelay)
 		}
 	}
-	if f.cfg.Public && status.Code(err) == codes.Unimplemented {
+	if f.cfg.Public && status.Code(err) == codes.Unimplemented && f.allFailedRecently() {
 		return healthError(addr, err)
 	}
 	var e *Error
