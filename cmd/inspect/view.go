@@ -41,6 +41,8 @@ type ViewStatus struct {
 	Node int32 `json:"node_id"`
 	// Loading is set while older history is being read.
 	Loading bool `json:"loading"`
+	// LoadError says why a part of it could not be read. The View tries again.
+	LoadError string `json:"load_error,omitempty"`
 }
 
 // View follows the public metadata of a cluster, and keeps its recent history in memory (ADR 0119). It needs Describe
@@ -50,6 +52,8 @@ type View struct {
 	limits  past.Limits
 	// load and examine wake the goroutines of Run. Each has capacity 1.
 	load, examine chan struct{}
+	// asking allows one request for a moment outside the timeline, because the quorum folds a segment for each.
+	asking chan struct{}
 
 	// building guards builder. It is taken before mu, so that readers never wait for a fold.
 	building sync.Mutex
@@ -73,8 +77,8 @@ type View struct {
 // View returns a new View. Call [View.Run] to start it.
 func (c *Cluster) View() *View {
 	return &View{
-		cluster: c, load: make(chan struct{}, 1), examine: make(chan struct{}, 1), changed: make(chan struct{}),
-		status: ViewStatus{State: ViewConnecting, Since: time.Now(), Node: -1},
+		cluster: c, load: make(chan struct{}, 1), examine: make(chan struct{}, 1), asking: make(chan struct{}, 1),
+		changed: make(chan struct{}), status: ViewStatus{State: ViewConnecting, Since: time.Now(), Node: -1},
 	}
 }
 
@@ -208,6 +212,12 @@ func (v *View) askQuorum(ctx context.Context, t *past.Timeline, at *quorumv1.AsO
 		return t.Of(old), nil
 	case status.State == ViewUnreachable:
 		return nil, exit.Failed(status.Fix, "the moment %s is not in memory, and %s", moment, status.Cause)
+	}
+	select {
+	case v.asking <- struct{}{}:
+		defer func() { <-v.asking }()
+	case <-ctx.Done():
+		return nil, exit.Failed("try again", "the moment %s is not in memory, and the quorum is still reading another one", moment)
 	}
 	r, err := v.cluster.ImageAt(ctx, moment)
 	if err != nil {

@@ -78,15 +78,21 @@ func (v *View) position() (fsm.LineageID, int64) {
 }
 
 func (v *View) onSnapshot(img *fsm.Image) error {
-	v.update(func() bool { v.stream.fresh, v.status.Loading = false, true; return false })
-	defer wake(v.load)
-	return v.build(func(b *past.Builder) error { b.Begin(img); return nil })
+	return v.build(func(b *past.Builder) error {
+		b.Begin(img)
+		v.update(func() bool {
+			v.stream.fresh, v.status.Loading = false, true
+			wake(v.load)
+			return false
+		})
+		return nil
+	})
 }
 
 func (v *View) onEntry(e *controllerv1.EntryApplied) error {
 	err := v.build(func(b *past.Builder) error { return b.Append(e) })
 	if err != nil {
-		failed := exit.Failed("use a skiff binary that is as new as the quorum", "cannot apply the entry at metadata offset %d: %v", e.GetFirstMetadataOffset(), err)
+		failed := exit.Failed("run the console from a build that is as new as the quorum", "cannot apply the entry at metadata offset %d: %v", e.GetFirstMetadataOffset(), err)
 		v.update(func() bool { v.stream.fresh, v.stream.err = true, failed; return false })
 	}
 	return err
@@ -119,12 +125,15 @@ func (v *View) loadHistory(ctx context.Context) {
 		case <-retry:
 			pause = min(2*pause, loadRetryMax)
 		}
-		if retry = nil; v.fillGaps(ctx) != nil {
-			retry = time.After(pause) // until then, the time line shows a gap
+		failure := ""
+		retry = nil
+		if err := v.fillGaps(ctx); err != nil {
+			failure, retry = err.Error(), time.After(pause)
 		}
 		v.update(func() bool {
-			v.status.Loading = len(v.load) > 0
-			return true
+			before := v.status
+			v.status.Loading, v.status.LoadError = len(v.load) > 0, failure
+			return v.status != before
 		})
 	}
 }

@@ -3,19 +3,24 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"net"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"google.golang.org/grpc"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
 // startView runs a View until the test ends.
@@ -61,6 +66,10 @@ func awaitState(t *testing.T, v *View, limit time.Duration, state ViewState) {
 	awaitView(t, v, limit, "state "+string(state), func() bool { return v.Status().State == state })
 }
 
+func awaitController(q *quorumtest.Cluster) {
+	q.Await("an active controller", func() bool { return q.Active() != nil })
+}
+
 // awaitCurrent waits until the View has the cluster's metadata and its history.
 func awaitCurrent(t *testing.T, v *View, c *brokerdtest.Cluster) *past.Moment {
 	t.Helper()
@@ -84,7 +93,7 @@ func stir(t *testing.T, c *brokerdtest.Cluster, topic string) {
 	}
 	old := c.Quorum.Active()
 	c.Quorum.Crash(old)
-	c.Quorum.Active()
+	awaitController(c.Quorum)
 	c.Quorum.Start(old)
 	c.Crash(c.Broker(3))
 	c.AwaitISR(topic, 0, 1, 2)
@@ -125,6 +134,7 @@ func TestViewEqualsTheQuorumAtEveryMoment(t *testing.T) {
 					offset := min(i^3, now.Offset) // 3 2 1 0 7 6 5 4, to fold both from a block and from the previous result
 					check(fmt.Sprint(offset), &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}})
 				}
+				check(TimeText(1), &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: 1}})
 				for _, e := range now.Changes(past.Query{Limit: 10}).Events {
 					for _, ms := range []int64{e.Time.UnixMilli() - 1, e.Time.UnixMilli()} {
 						check(TimeText(ms), &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: ms}})
@@ -181,13 +191,12 @@ func TestViewNoticesAnOutageAndResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 1, nil)
 		q, v := c.Quorum, startView(t, configOf(c.Quorum), past.Limits{})
-		host := func(address string) string { return address[:strings.IndexByte(address, ':')] }
 		for i, outage := range []struct {
 			state      ViewState
 			begin, end func(i int)
 			nodes      int
 		}{
-			{ViewUnreachable, func(i int) { q.Net.Pause(host(q.Nodes[i].Addr)) }, func(i int) { q.Net.Resume(host(q.Nodes[i].Addr)) }, 3},
+			{ViewUnreachable, func(i int) { q.Net.Pause(q.Nodes[i].Name) }, func(i int) { q.Net.Resume(q.Nodes[i].Name) }, 3},
 			{ViewUnreachable, func(i int) { q.Crash(q.Nodes[i]) }, func(i int) { q.Start(q.Nodes[i]) }, 3},
 			{ViewNoController, func(i int) { q.Crash(q.Nodes[i]) }, func(i int) { q.Start(q.Nodes[i]) }, 2},
 		} {
@@ -206,7 +215,7 @@ func TestViewNoticesAnOutageAndResumes(t *testing.T) {
 			for n := range outage.nodes {
 				outage.end(n)
 			}
-			q.Active()
+			awaitController(q)
 			awaitState(t, v, 5*time.Second, ViewLive)
 			c.AwaitReady()
 			c.CreateTopic(fmt.Sprint("after", i), 1, 1, nil)
@@ -248,5 +257,115 @@ func TestViewFollowsARestoreAndAnotherCluster(t *testing.T) {
 		if id := mustAt(t, pinned, "").Image.ClusterID(); id != cfg.ClusterID {
 			t.Errorf("the pinned view shows cluster %s", id)
 		}
+	})
+}
+
+// A node sends a snapshot if the entries that the View has missed are no longer in its feed.
+func TestViewFillsWhatItMissed(t *testing.T) {
+	t.Parallel()
+	for historyBytes, want := range map[int64][]past.GapKind{0: nil, -1: {past.GapStart, past.GapMissing}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := brokerdtest.NewWith(t, 1, 1, nil, func(cfg *quorum.Config) { cfg.History.MaxBytes, cfg.SnapshotInterval = historyBytes, time.Second })
+			q, node := c.Quorum, c.Quorum.Nodes[0]
+			v := startView(t, configOf(q), past.Limits{})
+			before := awaitCurrent(t, v, c)
+			q.Net.Partition("tool", node.Name)
+			for i := range 10 {
+				c.CreateTopic(fmt.Sprint("missed", i), 1, 1, nil)
+			}
+			time.Sleep(10 * time.Second) // the node takes a snapshot, and starts from it
+			q.Crash(node)
+			q.Start(node)
+			q.Net.Rejoin("tool", node.Name)
+			awaitController(q)
+			now := awaitCurrent(t, v, c)
+			var gaps []past.GapKind
+			for _, g := range now.Marks(past.Window{}).Gaps {
+				gaps = append(gaps, g.Kind)
+			}
+			if missed := len(now.Changes(past.Query{Text: "missed"}).Events); !slices.Equal(gaps, want) || (missed == 10) != (want == nil) || v.Status().LoadError != "" {
+				t.Errorf("history of %d bytes: gaps %v, %d changes, status %+v", historyBytes, gaps, missed, v.Status())
+			}
+			if _, err := v.At(t.Context(), fmt.Sprint(before.Offset+3)); (err == nil) != (want == nil) {
+				t.Errorf("history of %d bytes: a missed moment: %v", historyBytes, err)
+			}
+		})
+	}
+}
+
+func TestViewExaminesOnlyWhileACallerAsks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 1, nil)
+		cfg, probes := configOf(c.Quorum), new(atomic.Int32)
+		dial := cfg.Dial
+		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address != cfg.Controllers[0] {
+				probes.Add(1)
+			}
+			return dial(ctx, address)
+		}
+		v := startView(t, cfg, past.Limits{})
+		empty := awaitCurrent(t, v, c)
+		for range 600 {
+			v.Doctor()
+			time.Sleep(100 * time.Millisecond)
+		}
+		asked := probes.Load()
+		if d := v.Doctor(); !d.Healthy || d.Stale || asked < 10 || asked > 13 {
+			t.Errorf("%d probes in a minute; the diagnosis is %+v", asked, d)
+		}
+		time.Sleep(time.Minute)
+		if n := probes.Load() - asked; n > 1 || !v.Doctor().Stale {
+			t.Errorf("%d probes in a minute without a caller, or the old diagnosis is not stale", n)
+		}
+		c.CreateTopic("orders", 1, 1, nil)
+		if d, err := v.cluster.examine(t.Context(), empty.Image); err != nil || !strings.Contains(d.text(), "0 of 0 partitions") {
+			t.Errorf("the diagnosis has read the metadata again: %v, %v", d, err)
+		}
+	})
+}
+
+// olderNode has the status of a real node, and no other method.
+type olderNode struct {
+	quorumv1.UnimplementedQuorumServiceServer
+	status *quorumv1.StatusResponse
+}
+
+func (n olderNode) Status(context.Context, *quorumv1.StatusRequest) (*quorumv1.StatusResponse, error) {
+	return n.status, nil
+}
+
+func TestViewSaysWhyItHasNoMetadata(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := quorumtest.Start(t, 1, nil)
+		q.Init()
+		awaitController(q)
+		conn := q.Conn("tool", q.Nodes[0].Addr)
+		defer conn.Close()
+		status, err := quorumv1.NewQuorumServiceClient(conn).Status(t.Context(), &quorumv1.StatusRequest{})
+		listener, listenErr := q.Net.Host("old").Listen(9093)
+		if err != nil || listenErr != nil {
+			t.Fatal(err, listenErr)
+		}
+		status.Voters = nil
+		server := grpc.NewServer()
+		quorumv1.RegisterQuorumServiceServer(server, olderNode{status: status})
+		go func() { _ = server.Serve(listener) }() // returns at Stop
+		defer server.Stop()
+		for address, want := range map[string]string{"old:9093": "runs an older build", "absent:9093": "no answer from the quorum at absent:9093", "": "needs the quorum's addresses"} {
+			cfg := configOf(q)
+			cfg.Controllers = strings.Fields(address)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			v := startView(t, cfg, past.Limits{})
+			if _, err := v.At(ctx, ""); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%q: got %v, want %q", address, err, want)
+			}
+			cancel()
+		}
+		mixed := configOf(q) // the client tries the second address first
+		mixed.Controllers = append(mixed.Controllers, "old:9093")
+		awaitState(t, startView(t, mixed, past.Limits{}), time.Second, ViewLive)
 	})
 }

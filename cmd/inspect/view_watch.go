@@ -29,7 +29,7 @@ const (
 
 // set changes the state, and reports whether the status differs now.
 func (s *ViewStatus) set(to ViewStatus) bool {
-	to.Since, to.Loading = s.Since, s.Loading
+	to.Since, to.Loading, to.LoadError = s.Since, s.Loading, s.LoadError
 	if to.State != s.State {
 		to.Since = time.Now()
 	}

@@ -153,7 +153,7 @@ func (t *Timeline) gapBefore(i int) (Gap, bool) {
 	case restored:
 		g.Kind, g.Reason = GapLineage, fmt.Sprintf("the quorum was restored or recovered, and lineage %d starts here", lineage.ID.Number)
 	case i == 0:
-		g.Kind, g.Reason = GapStart, fmt.Sprintf("the time line starts at metadata offset %d; `skiff history --until %[1]d` may have older changes", g.To.Offset)
+		g.Kind, g.Reason = GapStart, fmt.Sprintf("the time line starts at metadata offset %d; `skiff history --until %d` may have older changes", g.To.Offset, g.To.Offset)
 	default:
 		g.Kind, g.Reason = GapMissing, fmt.Sprintf("no quorum node has sent the changes from metadata offset %d to %d", g.From.Offset+1, g.To.Offset)
 	}

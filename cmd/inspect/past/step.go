@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// step is one batch, in a form that needs a quarter of the memory of its messages. It is immutable.
+// step is one batch, in a compact form. It is immutable.
 type step struct {
 	// first and last are the metadata offsets of its records.
 	first, last     int64

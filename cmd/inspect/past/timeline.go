@@ -104,6 +104,9 @@ func (t *Timeline) AtTime(at time.Time) (*Moment, error) {
 			return t.after(b, sort.Search(len(b.steps), func(i int) bool { return b.steps[i].timeMs > at.UnixMilli() }))
 		}
 	}
+	if first := t.blocks[0].base; first.AppliedOffset() == 0 { // the time precedes the cluster
+		return t.Of(first), nil
+	}
 	return nil, ErrNotHeld
 }
 
