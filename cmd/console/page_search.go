@@ -89,7 +89,7 @@ func (s *search) addMetadata(r *request) {
 	}
 }
 
-// addNames adds the names that contain the query, in any case.
+// addNames adds the names that contain the query, in any case. Those that start with it come first.
 func (s *search) addNames(kind string, names part[[]string], link func(string) string) {
 	if !names.OK() {
 		missing := failureOf(names.Err)
@@ -97,9 +97,11 @@ func (s *search) addNames(kind string, names part[[]string], link func(string) s
 		s.Missing = append(s.Missing, missing)
 	}
 	query, shown := strings.ToLower(s.Query), 0
-	for _, name := range names.Value {
-		if strings.Contains(strings.ToLower(name), query) {
-			s.add(searchResult{kind, name, link(name), name == s.Query}, &shown)
+	for _, prefixes := range []bool{true, false} {
+		for _, name := range names.Value {
+			if i := strings.Index(strings.ToLower(name), query); i >= 0 && (i == 0) == prefixes {
+				s.add(searchResult{kind, name, link(name), name == s.Query}, &shown)
+			}
 		}
 	}
 }

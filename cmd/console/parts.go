@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
@@ -21,6 +22,15 @@ const (
 
 func toneOf(level past.Level) tone {
 	return map[past.Level]tone{past.LevelOK: toneOK, past.LevelWarning: toneWarn, past.LevelFailure: toneBad}[level]
+}
+
+// effect returns what a decision did. If the query has selected one partition, that says more than the sum of all.
+func effect(e past.Event) string {
+	text := e.Effect
+	if lines := e.Detail.GetChanges(); len(lines) == 1 && e.Detail.GetChangesLeftOut() == 0 && lines[0].GetKind() == "partition" {
+		text = lines[0].GetText()
+	}
+	return strings.ReplaceAll(text, " -> ", " → ")
 }
 
 // verdict is the sentence at the top of a page.

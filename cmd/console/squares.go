@@ -119,14 +119,14 @@ type partitionWhy struct {
 }
 
 // whyOf explains the partition in ?why=TOPIC/NUMBER. Without a number it takes the worst partition of the topic, and
-// without a topic the worst of the cluster. It returns nil if there is nothing to explain.
+// without a topic the worst of the cluster. It returns nil if there are no topics.
 func (c *Console) whyOf(r *request, topics []past.TopicSummary) *partitionWhy {
 	name, numberText, _ := strings.Cut(r.query.Get("why"), "/")
 	t, ok := r.moment.Summary().Topic(name)
 	if !ok {
 		worst := worstHealth(r.moment.Summary().Counts)
 		i := slices.IndexFunc(topics, func(t past.TopicSummary) bool { return worstHealth(t.Counts) == worst })
-		if worst == past.Healthy || i < 0 {
+		if i < 0 {
 			return nil
 		}
 		t, numberText = topics[i], ""

@@ -22,12 +22,14 @@ const (
 // timeline is the dot of templates/timeline.html.
 type timeline struct {
 	*past.Moment
+	// Last has the change that led to the moment, if that is known.
+	Last []past.Event
 	// Earlier, Later and Now are addresses of this page. Earlier and Later are empty at the ends.
 	Earlier, Later, Now string
 	// Path and Parameters are the address for the form that goes to a time.
 	Path       string
 	Parameters url.Values
-	Zooms      []navEntry
+	Zooms      []zoomLink
 	Lanes      []past.Lane
 	Marks      template.HTML
 	Gaps       []timelineGap
@@ -37,6 +39,12 @@ type timeline struct {
 	Open               bool
 	// Cursor is the position of the moment, from 0 to 100.
 	Cursor float64
+}
+
+type zoomLink struct {
+	navEntry
+	// Key is "+" for the next shorter window, and "-" for the next longer one.
+	Key string
 }
 
 type timelineGap struct {
@@ -51,8 +59,9 @@ func timelineOf(r *request) *timeline {
 	marks := m.Marks(past.Window{From: w.from, To: w.to, Buckets: timelineBuckets})
 	at := func(offset any) string { return r.with("at", offset, "before", "") }
 	t := &timeline{
-		Moment: m, Now: at(""), Path: r.URL.EscapedPath(), Parameters: changed(r.query, "at", "", "before", ""),
-		Lanes: past.Lanes, Marks: drawMarks(r, marks.Marks), Ticks: w.ticks(),
+		Moment: m, Last: m.Changes(past.Query{Limit: 1, ChangesMax: 1}).Events,
+		Now: at(""), Path: r.URL.EscapedPath(), Parameters: changed(r.query, "at", "", "before", ""),
+		Lanes: past.Lanes, Marks: drawMarks(r, marks.Marks), Ticks: w.ticks(), Zooms: zoomLinks(r),
 		FromMs: w.from.UnixMilli(), ToMs: w.to.UnixMilli(), AtMs: w.to.UnixMilli(), Open: w.open, Cursor: 100,
 	}
 	if m.Previous >= 0 {
@@ -64,18 +73,37 @@ func timelineOf(r *request) *timeline {
 	if m.Next >= 0 {
 		t.Later = at(m.Next)
 	}
-	for _, z := range zooms {
-		parameter := z.name
-		if r.Past && z.span > 0 {
-			parameter = z.around(m.Time, r.began).parameter
-		}
-		t.Zooms = append(t.Zooms, navEntry{z.name, r.with("window", parameter), z == w.zoom})
-	}
 	for _, g := range marks.Gaps {
 		from, to := w.position(g.From.Time), w.position(g.To.Time)
 		t.Gaps = append(t.Gaps, timelineGap{from, max(0, to-from), g.Kind == past.GapLineage, asSentence(g.Reason)})
 	}
 	return t
+}
+
+// zoomLinks returns a link for each zoom. The keys skip the zooms that are longer than the history.
+func zoomLinks(r *request) []zoomLink {
+	m, links, current := r.moment, make([]zoomLink, len(zooms)), slices.Index(zooms, r.window.zoom)
+	in, out := -1, -1
+	for i, z := range zooms {
+		parameter := z.name
+		if r.Past && z.span > 0 {
+			parameter = z.around(m.Time, r.began).parameter
+		}
+		links[i].navEntry = navEntry{z.name, r.with("window", parameter), i == current}
+		switch {
+		case z.span > r.began.Sub(m.Oldest.Time):
+		case i < current:
+			in = i
+		case i > current && out < 0:
+			out = i
+		}
+	}
+	for key, i := range map[string]int{"+": in, "-": out} {
+		if i >= 0 {
+			links[i].Key = key
+		}
+	}
+	return links
 }
 
 // drawMarks returns SVG elements. It uses no template, which would take several milliseconds of each step of a drag.

@@ -1,6 +1,8 @@
 package console
 
 import (
+	"cmp"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,15 +64,16 @@ func defaultWindow(m *past.Moment, now time.Time) window {
 	return zooms[len(zooms)-1].ending(now, m)
 }
 
+// ending returns the window that ends now. Its end moves in steps of about two pixels, so that most refreshes can reuse
+// the marks of the previous one.
 func (z zoom) ending(now time.Time, m *past.Moment) window {
-	span := z.span
-	if span == 0 {
-		span = time.Second
-		if !m.Oldest.Time.IsZero() {
-			span = max(span, now.Sub(m.Oldest.Time))
-		}
+	span := cmp.Or(z.span, max(time.Second, now.Sub(m.Oldest.Time)))
+	step := time.Millisecond << (bits.Len64(uint64(span.Milliseconds()/500)) - 1)
+	w := window{zoom: z, to: now.Truncate(step).Add(step), open: true}
+	if w.from = w.to.Add(-span); z.span == 0 {
+		w.from = now.Add(-span)
 	}
-	return window{zoom: z, from: now.Add(-span), to: now, open: true}
+	return w
 }
 
 // around returns the window of this zoom with a given centre, or the one that ends now if that would reach the future.

@@ -7,7 +7,8 @@
 
   // ---- Showing a page
 
-  const refreshInterval = 3000, refreshGap = 500; // the longest and the shortest time between two refreshes, in ms
+  const refreshInterval = 3000, refreshGap = 500; // the usual and the shortest time between two refreshes, in ms
+  const intervals = {always: refreshInterval, changes: 10 * refreshInterval, never: Infinity}; // by data-refresh
   let wanted = null; // the newest request that has not been sent
   let loading = null; // the request in flight
   let loadedAt = Date.now(), outdated = false, dragging = false, pressed = false, addressTimer;
@@ -62,8 +63,8 @@
 
   function refreshIfDue() {
     const mode = $("page").dataset.refresh, age = Date.now() - loadedAt;
-    const due = mode !== "never" && outdated && age >= refreshGap || (mode === "always" || lost) && age >= refreshInterval;
-    if (!due || loading || dragging || pressed) return;
+    const wait = mode !== "never" && outdated ? refreshGap : lost ? refreshInterval : intervals[mode];
+    if (age < wait || loading || dragging || pressed) return;
     outdated = false;
     show(() => location.href, {background: true});
   }
@@ -174,7 +175,8 @@
       return event.clientX > left - 4 && event.clientX < right + 4;
     });
     const lines = [markAt(share, pointerY)?.firstElementChild.textContent ?? `${utc(+slider.min + share * (slider.max - slider.min))} UTC`];
-    element.textContent = lines.concat(gap?.firstElementChild.textContent ?? []).join("\n");
+    const text = lines.concat(gap?.firstElementChild.textContent ?? []).join("\n");
+    element.textContent = dragging ? text.split("\n")[0] : text; // the page shows the rest, and must not be covered
     element.style.left = `${Math.max(0, Math.min(box.width - element.offsetWidth, share * box.width - element.offsetWidth / 2))}px`;
   }
 
@@ -186,12 +188,13 @@
   }
 
   addEventListener("pointermove", hint);
+  document.documentElement.addEventListener("pointerleave", hint);
   addEventListener("pointerdown", event => {
-    hint(event);
-    pressed = event.button === 0; // a refresh between the press and the release could move the target of a click
+    pressed = event.button === 0 && !event.target.closest("select"); // a refresh could move the target of the click
     dragging = pressed && event.target.id === "moment";
+    hint(event);
   });
-  for (const type of ["pointerup", "pointercancel", "contextmenu"]) addEventListener(type, release);
+  for (const type of ["pointerup", "pointercancel", "contextmenu", "blur"]) addEventListener(type, release);
   addEventListener("input", ({target}) => {
     if (target.id === "moment") slide(target);
     if (target.id === "search") suggest(target);
@@ -206,7 +209,8 @@
     event.preventDefault();
     const {href, hash} = link;
     await show(() => href, {push: true});
-    if (hash) $(hash.slice(1))?.scrollIntoView({block: "nearest"});
+    const section = $(hash.slice(1)), top = section?.getBoundingClientRect().top;
+    if (top < 0 || top > innerHeight - 150) section.scrollIntoView({block: "nearest"});
   });
 
   // copy selects the text without the clipboard API, which browsers offer only with TLS or on loopback.
@@ -238,14 +242,14 @@
     });
   }
 
-  const zoom = side => document.querySelector(".zooms [aria-current]")?.[side]?.click();
+  const zoom = key => show(() => document.querySelector(`.zooms [data-key="${key}"]`)?.href);
   const keys = {
     ArrowLeft: () => step(-1),
     ArrowRight: () => step(1),
     ".": () => show(() => $("now")?.href, {push: true}),
     "t": () => $("goto")?.focus(),
-    "+": () => zoom("previousElementSibling"),
-    "-": () => zoom("nextElementSibling"),
+    "+": () => zoom("+"),
+    "-": () => zoom("-"),
     "/": () => $("search").focus(),
     "?": () => $("keys").togglePopover(),
   };
