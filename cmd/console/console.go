@@ -41,6 +41,8 @@ type Console struct {
 	templates sync.Map
 	// origins is what the access page has read of the history, or nil.
 	origins atomic.Pointer[inspect.Origins]
+	// squaresMax is the constant of that name, except in tests.
+	squaresMax int
 	// streams has one element for each open /events.
 	streams chan struct{}
 }
@@ -49,7 +51,7 @@ type Console struct {
 func New(cfg Config) *Console {
 	c := &Console{
 		cfg: cfg, cluster: cfg.Cluster, past: cfg.Cluster.View(), cache: newCache(cfg.Timeout), assets: loadAssets(),
-		mux: http.NewServeMux(), pages: pages(), streams: make(chan struct{}, streamsMax),
+		mux: http.NewServeMux(), pages: pages(), streams: make(chan struct{}, streamsMax), squaresMax: squaresMax,
 	}
 	c.traffic = cfg.Cluster.NewTrafficMonitor()
 	for _, p := range c.pages {

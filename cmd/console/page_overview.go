@@ -51,13 +51,17 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 	said := m.Verdict()
 	o := &overview{
 		Offset: m.Offset, Time: inspect.TimeText(m.Time.UnixMilli()), Verdict: verdict{toneOf(said.Level), said.Headline, said.Detail, said.Command},
-		Partitions: summary.Counts, Bars: summary.Partitions > squaresMax, Moves: summary.Moves(overviewMoves),
+		Partitions: summary.Counts, Bars: summary.Partitions > c.squaresMax, Moves: summary.Moves(overviewMoves),
 		Changes: m.Changes(past.Query{Limit: overviewChanges, ChangesMax: 1}).Events,
 	}
 	var diagnosis *inspect.Diagnosis
 	if !r.Past {
 		diagnosis = c.diagnosis(r)
-		o.addDiagnosis(diagnosis, c.past.Status())
+		status := c.past.Status()
+		o.addDiagnosis(diagnosis, status)
+		if diagnosis != nil && diagnosis.Stale && diagnosis.Quorum.ActiveID != status.Node {
+			diagnosis = nil // it describes the quorum before an election or an outage
+		}
 	}
 	o.Quorum, o.Brokers = quorumOutlineOf(r.Image, diagnosis), brokersOutlineOf(r.Image, summary)
 	topics := memo(r, "overview", func() []past.TopicSummary { return inOverviewOrder(summary.Topics) })
@@ -92,7 +96,7 @@ func (c *Console) diagnosis(r *request) *inspect.Diagnosis {
 func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus) {
 	outage := status.Cause != "" // the metadata is outdated, and may say that everything works
 	if outage {
-		o.Verdict = verdict{toneBad, asSentence(status.Cause), asSentence(status.Fix), "skiff doctor"}
+		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", asSentence(status.Cause), "skiff doctor"}
 	}
 	if d == nil || d.Stale {
 		return
@@ -139,9 +143,6 @@ func quorumOutlineOf(img *fsm.Image, d *inspect.Diagnosis) quorumOutline {
 	q := quorumOutline{Active: -1}
 	if claim, ok := img.Claim(); ok {
 		q.Active = claim.NodeID
-	}
-	if d != nil && d.Stale && d.Quorum.ActiveID != q.Active {
-		d = nil
 	}
 	if d != nil {
 		q.Active, q.Tolerance = d.Quorum.ActiveID, d.Quorum.Tolerance

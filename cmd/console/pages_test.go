@@ -36,7 +36,7 @@ func TestOverviewShowsAFailureWithItsCauseAndThePastWithout(t *testing.T) {
 		before, beforeTime := s.offset(), time.Now()
 		time.Sleep(2 * time.Minute)
 		s.cluster.Crash(s.cluster.Broker(3))
-		now := s.await("/", "Broker 3 is down.", "Why orders-0 is under-replicated", "Broker 3 out of sync", "Failure: broker 3", "Doctor has")
+		now := s.await("/", "Broker 3 is down.", "Why orders-0 is under-replicated", "Broker 3 down", "Failure: broker 3", "Doctor has")
 		if n := strings.Count(now.Body, `<a class="cell warn"`); n != 6 || !strings.Contains(now.Body, `<use href="#failure"`) {
 			t.Errorf("got %d marked squares, want 6, and a failure on the time line", n)
 		}
@@ -81,6 +81,48 @@ func TestOverviewNamesWhatOnlyDoctorFinds(t *testing.T) {
 		if r := s.await("/", "no active controller"); !strings.Contains(r.Body, `class="verdict bad"`) {
 			t.Errorf("without a majority: %s", r.Text)
 		}
+	})
+}
+
+func TestOverviewOfALargeClusterShowsBarsAndProblemsFirst(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		s.console.squaresMax = overviewTopics
+		for i := range overviewTopics {
+			s.createTopic(fmt.Sprintf("a%02d", i), 1, 1)
+		}
+		s.createTopic("z", 3, 1)
+		moved := s.cluster.Partition("a00", 0).Leader
+		down := moved%3 + 1
+		s.cluster.Crash(s.cluster.Broker(down))
+		s.await("/", "is down.")
+		move := kadm.AlterPartitionAssignmentsReq{"a00": {0: {down}}}
+		if done, err := kadm.NewClient(s.cluster.Client()).AlterPartitionAssignments(t.Context(), move); err != nil || done.Error() != nil {
+			t.Fatal(err, done)
+		}
+		r := s.await("/", "z 1 without a leader 2 healthy 3", "1 to 25 of 26", "Running moves 1 partition", "a00-0")
+		if strings.Contains(r.Body, `<a class="cell`) || strings.Index(r.Text, "z 1 without") > strings.Index(r.Text, "a00 1 healthy") {
+			t.Errorf("got squares, or a healthy topic before one with a problem: %s", r.Text)
+		}
+		s.await("/?why=z&page=2", "has no leader", "Why z-", "26 to 26 of 26")
+	})
+}
+
+func TestTimeLineMarksARestore(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := startOn(t, brokerdtest.New(t, 1, 1, nil), nil)
+		backup := s.cluster.Image()
+		s.createTopic("lost", 1, 1)
+		lost, witness := s.offset(), s.cluster.Image()
+		s.cluster.DestroyQuorum()
+		time.Sleep(time.Minute)
+		s.cluster.Restore(backup, witness)
+		if r := s.await("/", "was restored"); !strings.Contains(r.Body, "<title>The quorum was restored or recovered, and lineage 2 starts here.") {
+			t.Errorf("the time line has no gap: %s", r.Body)
+		}
+		s.await(fmt.Sprint("/?at=", lost), "Why lost-0")
 	})
 }
 

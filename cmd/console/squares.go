@@ -81,7 +81,7 @@ func squaresOf(r *request, t past.TopicSummary, bar bool, selected *partitionWhy
 		before := 0
 		for health, count := range slices.Backward([]int{t.Partitions - t.Problems(), t.UnderReplicated, t.BelowMinISR, t.Leaderless}) {
 			if count > 0 {
-				row.Bar = append(row.Bar, barSegment{healthClass[health], past.Health(health).String(), before, count})
+				row.Bar = append(row.Bar, barSegment{healthClass[health], strings.Replace(past.Health(health).String(), "no", "without a", 1), before, count})
 			}
 			before += count
 		}
@@ -140,7 +140,11 @@ func (c *Console) whyOf(r *request, topics []past.TopicSummary) *partitionWhy {
 	why := &partitionWhy{Topic: t.Name, Partition: n, Health: past.HealthOf(p, t.MinISR), Causes: r.moment.Why(past.Partition(t.Name, n), overviewCauses)}
 	why.Class = healthClass[why.Health]
 	for _, id := range p.Replicas {
-		why.Replicas = append(why.Replicas, replicaLine(p, id))
+		line := replicaLine(p, id)
+		if b, ok := r.Image.Broker(id); !ok || b.Fenced {
+			line.State, line.Mark = "down", "bad"
+		}
+		why.Replicas = append(why.Replicas, line)
 	}
 	list, err := c.past.Explain(r.moment, inspect.Question{Topic: t.Name, Partition: &n})
 	if why.Explanation.Err = err; len(list) > 0 {
