@@ -2,11 +2,13 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,8 +24,9 @@ earlier moment. The console changes nothing; it shows the command for each chang
 SIGINT or SIGTERM, and also starts while the cluster is down.
 
 It needs Describe on the cluster, and on all topics, groups and transactional ids. The health, the
-time line and the changes come from the quorum. With only --bootstrap-server, it shows groups,
-transactions and records.
+time line and the changes come from the quorum. With only --bootstrap-server, the console asks the
+brokers for the quorum's addresses when it starts. If it cannot read the quorum, it shows only
+groups, transactions and records.
 
 On loopback it has no login. Any other address needs --auth-sasl, --auth-file, or a password for
 the user admin in SKIFF_CONSOLE_PASSWORD. Records are then read with the rights of the user who
@@ -36,6 +39,7 @@ logged in. See docs/operate/security.md.`,
 	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
 	access := addConsoleAccess(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		f.findQuorum(cmd)
 		cluster, err := f.openCluster()
 		if err != nil {
 			return err
@@ -56,6 +60,26 @@ logged in. See docs/operate/security.md.`,
 		return c.Serve(ctx, listener, access.Access)
 	}
 	return cmd
+}
+
+// findQuorumTimeout is how long a cluster that is down delays the start of the console.
+const findQuorumTimeout = 3 * time.Second
+
+// findQuorum sets --controllers if the flags name only brokers, and their quorum is readable. Otherwise it warns.
+func (f *finder) findQuorum(cmd *cobra.Command) {
+	cluster, err := f.openCluster()
+	if err != nil {
+		return // the caller gets the same error
+	}
+	defer cluster.Close()
+	if cluster.HasQuorum() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), min(f.timeout, findQuorumTimeout))
+	defer cancel()
+	if f.controllers, err = cluster.FindQuorum(ctx); err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the console shows only groups, transactions and records; pass --controllers for the rest: cannot find the quorum: %v\n", err)
+	}
 }
 
 func listenForConsole(address string) (net.Listener, error) {
