@@ -20,7 +20,7 @@ const (
 	// rowsMax is the length of one page of brokers, topics or partitions.
 	rowsMax = 50
 	// whyMax is the number of decisions that a page shows. The page of changes has the others.
-	whyMax = 8
+	whyMax = 6
 	// sparkPoints is the number of samples in a sparkline: five minutes.
 	sparkPoints = 30
 )

@@ -9,10 +9,14 @@ import (
 )
 
 type brokersData struct {
-	Verdict     verdict
-	Rows        []brokerRow
-	Pager       pager
-	Measurement measurement
+	Verdict verdict
+	// Active counts the brokers that are. The totals are those of the brokers that have reported.
+	Active, OutOfISR, Replicas int
+	In, Out                    *float64
+	SizeBytes                  *int64
+	Rows                       []brokerRow
+	Pager                      pager
+	Measurement                measurement
 }
 
 // brokerRow is a broker with its traffic.
@@ -48,6 +52,9 @@ func (c *Console) brokersPage(r *request) (*view, error) {
 	}
 	slices.SortStableFunc(rows, func(a, b brokerRow) int { return falseFirst(a.isHealthy(), b.isHealthy()) })
 	data := brokersData{Verdict: c.currentVerdict(r, c.past.ClusterVerdict(r.moment)), Measurement: measurementOf("Sizes, disks and traffic", measured)}
+	for _, row := range rows {
+		data.add(row)
+	}
 	data.Rows, data.Pager = paginate(r, rows, rowsMax)
 	return &view{Title: "Brokers", Data: data, JSON: twin}, nil
 }
@@ -60,4 +67,12 @@ func (c *Console) brokerRowOf(r *request, b inspect.Broker) brokerRow {
 		row.In, row.Out = rate(t.BytesIn), rate(t.BytesOut)
 	}
 	return row
+}
+
+func (d *brokersData) add(b brokerRow) {
+	if b.State == inspect.BrokerActive {
+		d.Active++
+	}
+	d.OutOfISR, d.Replicas = d.OutOfISR+b.OutOfISR, d.Replicas+b.Replicas
+	d.In, d.Out, d.SizeBytes = inspect.Plus(d.In, b.In.Now()), inspect.Plus(d.Out, b.Out.Now()), inspect.Plus(d.SizeBytes, b.SizeBytes)
 }

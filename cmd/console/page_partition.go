@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
@@ -59,9 +60,10 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	data := partitionData{
 		Topic: t.Name, Partition: shown.Partitions[0], MinISR: min(t.MinISR, len(state.Replicas)), Name: fmt.Sprintf("%s-%d", t.Name, n),
 		Verdict: c.currentVerdict(r, c.past.PartitionVerdict(r.moment, t, n)), Explanation: explained[0],
-		LeaderEpochs: inspect.LeaderEpochs(r.moment, t.Topic, n, leaderEpochsMax), Measurement: measurementOf("Offsets, lag and sizes", measured),
-		Why: r.moment.Why(past.Partition(t.Name, n), whyMax),
+		Measurement: measurementOf("Offsets, lag and sizes", measured),
 	}
+	data.LeaderEpochs = memo(r, data.Name, func() []inspect.LeaderEpoch { return inspect.LeaderEpochs(r.moment, t.Topic, n, leaderEpochsMax) })
+	data.Why = memo(r, data.Name, func() []past.Event { return causesOf(r.moment, t.Name, n) })
 	data.Warnings = data.Measurement.notes()
 	for _, log := range data.Logs {
 		row := replicaRow{ReplicaLog: log, Role: inspect.RoleOf(state, log.Broker), Standing: c.past.ReplicaStanding(r.moment, state, log.Broker)}
@@ -78,4 +80,17 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	}
 	data.Commands = append(data.Commands, command{"Plan to move replicas", "skiff reassign plan --topic " + shell(t.Name)})
 	return &view{Title: data.Name, Data: data}, nil
+}
+
+// causesOf returns the decisions with their effect on this partition, in place of their effect on the cluster.
+func causesOf(m *past.Moment, topic string, n int32) []past.Event {
+	events := m.Why(past.Partition(topic, n), whyMax)
+	for i, e := range events {
+		for _, c := range e.Detail.GetChanges() {
+			if c.GetKind() == "partition" {
+				events[i].Effect = strings.TrimPrefix(c.GetText(), c.GetSubject()+": ")
+			}
+		}
+	}
+	return events
 }

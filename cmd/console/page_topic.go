@@ -67,9 +67,10 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	configs := fetchConfigs(r, fsm.TopicResource(t.Name), nil)
 	measured := c.measureTopic(r, t.Topic)
 	c.awaitAdvice(r)
+	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return inspect.Examples(t) })
 	data := topicData{
 		topicRow: topicRow{TopicSummary: t, Internal: isInternal(t.Name), Replicas: len(first.Replicas) - len(first.Adding), Sizes: measured.Value.Value.sizes},
-		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t)), Offsets: measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),
+		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t, examples)), Offsets: measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),
 		Configs: configs(), Why: r.moment.Why(past.Topic(t.Name), whyMax), Commands: topicCommands(t),
 	}
 	if !r.Past {

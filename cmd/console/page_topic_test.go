@@ -58,8 +58,8 @@ func TestPagesNameTheBrokerThatIsDown(t *testing.T) {
 		s.cluster.Crash(first)
 		down := fmt.Sprintf("because broker %d is down.", first.ID)
 		s.await("/topics/orders/0", "orders-0 is under-replicated, "+down, "2 of its 3 replicas are in sync", fmt.Sprintf("UTC, broker %d ", first.ID),
-			"Start it", fmt.Sprint("skiff explain broker ", first.ID), "out of sync down")
-		s.await("/topics/orders", "3 of 3 partitions are under-replicated.", down)
+			"Start it", fmt.Sprint("skiff explain broker ", first.ID), "out of sync down", fmt.Sprintf("leader %d -> ", first.ID))
+		s.await("/topics/orders", "3 of 3 partitions are under-replicated, "+down)
 		s.await("/topics", "orders 3 under-replicated")
 		s.await("/brokers", fmt.Sprintf("Free disk Broker %d down", first.ID), "3 out of sync")
 		s.await(broker, fmt.Sprintf("Broker %d is down.", first.ID), "does not report its disks", "cannot report the values of its file")
@@ -153,7 +153,7 @@ func TestQuorumPageShowsAFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startOn(t, brokerdtest.New(t, 3, 1, nil), nil)
 		first := s.cluster.Quorum.Active()
-		s.await("/quorum", "The quorum is healthy.", fmt.Sprint("Active controller Node ", first.ID), "3 of 3", "1 more may fail", "Broker 1 active")
+		s.await("/quorum", "The quorum is healthy.", fmt.Sprint("Active controller Node ", first.ID), "3 of 3", "1 voter may fail", "Broker 1 active")
 		before := s.offset()
 		s.cluster.Quorum.Crash(first)
 		s.await("/quorum", "2 of 3", "the next failure stops the quorum", fmt.Sprintf("Node %d dead", first.ID))

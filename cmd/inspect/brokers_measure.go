@@ -196,7 +196,7 @@ func (d *BrokerDetails) addLogDirs(resp *kmsg.DescribeLogDirsResponse) {
 		}
 		if dir.ErrorCode == 0 {
 			d.Disks[i].SizeBytes = new(sizes[dir.Dir])
-			d.SizeBytes = plus(d.SizeBytes, d.Disks[i].SizeBytes)
+			d.SizeBytes = Plus(d.SizeBytes, d.Disks[i].SizeBytes)
 		}
 	}
 }

@@ -97,7 +97,7 @@ func (b *probedBroker) problem(img *fsm.Image) *Problem {
 		return p
 	}
 	if b.Fenced && b.refusal != "" {
-		return newProblem(ProblemRefused, "correct that and start it again; "+b.explainHint(), "the controller refuses to register %s: %s", b.name(), b.refusal)
+		return newProblem(ProblemRefused, "correct that and start it again; "+explainHint(b.ID), "the controller refuses to register %s: %s", b.name(), b.refusal)
 	}
 	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
 		return p
@@ -105,8 +105,8 @@ func (b *probedBroker) problem(img *fsm.Image) *Problem {
 	return cmp.Or(b.fullDirectory(img), b.offlineReplicas(img), b.metadataProblem())
 }
 
-func (b *probedBroker) explainHint() string {
-	return fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)
+func explainHint(broker int32) string {
+	return fmt.Sprintf("`skiff explain broker %d` has the details", broker)
 }
 
 // livenessProblem explains why the active controller gets no heartbeats, or returns nil.
@@ -118,7 +118,7 @@ func (b *probedBroker) livenessProblem() *Problem {
 	case (b.Fenced || b.silent) && b.localFix == "" && b.isCutFromController():
 		return newProblem(ProblemLink, reachFix, "%s runs, but cannot reach node %d, the active controller; %s", b.name(), b.controller, b.otherNodes())
 	case b.Fenced && b.dialError != nil:
-		return newProblem(ProblemNodeDown, b.startFix()+"; "+b.explainHint(), "%s is fenced and does not answer: %v", b.name(), b.dialError)
+		return newProblem(ProblemNodeDown, b.startFix()+"; "+explainHint(b.ID), "%s is fenced and does not answer: %v", b.name(), b.dialError)
 	case b.localFix != "":
 		return newProblem(ProblemNodeDown, b.startFix(), "%s does not answer", b.name())
 	case b.silent && b.dialError != nil:
@@ -126,7 +126,7 @@ func (b *probedBroker) livenessProblem() *Problem {
 	case b.silent:
 		return newProblem(ProblemNotReady, reachFix, "%s has sent no heartbeat to node %d, the active controller, although its port is open", b.name(), b.controller)
 	case b.Fenced:
-		return newProblem(ProblemNotReady, reachFix+"; "+b.explainHint(),
+		return newProblem(ProblemNotReady, reachFix+"; "+explainHint(b.ID),
 			"%s is fenced although its port is open: it is starting, hung or cut off from node %d, the active controller", b.name(), b.controller)
 	}
 	return nil

@@ -64,7 +64,7 @@ func (v *View) BrokerStanding(m *past.Moment, id int32) Standing {
 		if p.Kind != ProblemNodeDown { // the history has said that already
 			s.Detail = sentences(s.Detail, p.Cause)
 		}
-		s.Detail, s.Command = sentences(s.Detail, p.Fix), commandIn(p.Fix)
+		s.Detail, s.Command = sentences(s.Detail, strings.Replace(p.Fix, "; "+explainHint(id), "", 1)), commandIn(p.Fix)
 	case s.Word == "down" && m.Live:
 		s.Detail = sentences(s.Detail, "start it, and read its log if it exits")
 	}

@@ -40,25 +40,46 @@ func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) pa
 	}
 }
 
-// whyUnhealthy joins the causes of the replicas. The details and the command are those of the worst one.
-func (v *View) whyUnhealthy(m *past.Moment, p fsm.Partition) (why Standing) {
-	if p.AwaitingInventory {
-		return Standing{Cause: "its replicas have not all reported their logs since a restore or an undelete", Command: "skiff quorum awaiting"}
-	}
+// causesMax is the number of causes that fit into a sentence.
+const causesMax = 3
+
+// whyUnhealthy joins the causes of the replicas. The details and the command are those of the one that matters most.
+func (v *View) whyUnhealthy(m *past.Moment, partitions ...fsm.Partition) (why Standing) {
 	var causes []string
-	for _, id := range p.Replicas {
-		s := v.ReplicaStanding(m, p, id)
-		if s.Level == past.LevelOK || slices.Contains(causes, s.Cause) {
-			continue
+	weight := -1
+	for _, p := range partitions {
+		if p.AwaitingInventory {
+			return Standing{Cause: "not all replicas have reported their logs since a restore or an undelete", Command: "skiff quorum awaiting"}
 		}
-		// Only a replica with all records can bring a leaderless partition back.
-		awaited := p.Leader == fsm.NoLeader && slices.Contains(slices.Concat(p.ISR, p.ELR), id)
-		if causes = append(causes, s.Cause); len(causes) == 1 || awaited || p.Leader != fsm.NoLeader && s.Level == past.LevelFailure && why.Level != s.Level {
-			why = s
+		for _, id := range p.Replicas {
+			s := v.ReplicaStanding(m, p, id)
+			if s.Level == past.LevelOK {
+				continue
+			}
+			if !slices.Contains(causes, s.Cause) {
+				causes = append(causes, s.Cause)
+			}
+			if w := weightOf(p, id, s); w > weight {
+				why, weight = s, w
+			}
 		}
+	}
+	if len(causes) > causesMax {
+		causes = append(causes[:causesMax-1], fmt.Sprint(len(causes)-causesMax+1, " more brokers have a problem"))
 	}
 	why.Cause = strings.Join(causes, " and ")
 	return why
+}
+
+// weightOf prefers a replica with all records, because only that can bring a leaderless partition back.
+func weightOf(p fsm.Partition, id int32, s Standing) int {
+	switch {
+	case p.Leader == fsm.NoLeader && slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR), id):
+		return 2
+	case s.Level == past.LevelFailure:
+		return 1
+	}
+	return 0
 }
 
 func because(why Standing) string {
@@ -79,20 +100,53 @@ func verb(n int, one, several string) string {
 	return several
 }
 
-// TopicVerdict describes a topic by its worst partition.
-func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary) past.Verdict {
-	n, health := t.Worst()
-	if health == past.Healthy {
-		return past.Verdict{Level: past.LevelOK, Headline: "All partitions are healthy.", Detail: "Each has a leader, and all its replicas are in sync."}
+// Examples returns a few of a topic's partitions with the worst health: one for each broker that is out of sync.
+func Examples(t past.TopicSummary) (list []fsm.Partition) {
+	_, worst := t.Worst()
+	if worst == past.Healthy {
+		return nil
 	}
-	count := [...]int{past.UnderReplicated: t.UnderReplicated, past.BelowMinISR: t.BelowMinISR, past.Leaderless: t.Leaderless}[health]
+	seen := map[int32]bool{}
+	for _, p := range t.Topic.Partitions() {
+		if past.HealthOf(p, t.MinISR) != worst {
+			continue
+		}
+		before := len(seen)
+		for _, id := range p.Replicas {
+			if !slices.Contains(p.ISR, id) || p.Leader == fsm.NoLeader {
+				seen[id] = true
+			}
+		}
+		if len(seen) > before {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// TopicVerdict describes a topic by its worst partitions. examples is the result of [Examples], which a caller can reuse.
+func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary, examples []fsm.Partition) past.Verdict {
+	n, health := t.Worst()
+	var count int
+	var state, effect string
+	switch health {
+	case past.Healthy:
+		return past.Verdict{Level: past.LevelOK, Headline: "All partitions are healthy.", Detail: "Each has a leader, and its replicas are in sync."}
+	case past.UnderReplicated:
+		count, state, effect = t.UnderReplicated, "are under-replicated", "they still accept writes"
+	case past.BelowMinISR:
+		count, state, effect = t.BelowMinISR, "refuse writes with acks=all", "they have fewer replicas in sync than min.insync.replicas requires"
+	case past.Leaderless:
+		count, state, effect = t.Leaderless, "have no leader", "they accept no writes and serve no reads"
+	}
 	if count == 1 {
 		return v.PartitionVerdict(m, t, n)
 	}
-	state := [...]string{past.UnderReplicated: "are under-replicated", past.BelowMinISR: "refuse writes with acks=all", past.Leaderless: "have no leader"}[health]
-	worst := v.PartitionVerdict(m, t, n)
-	worst.Headline, worst.Detail = fmt.Sprintf("%d of %d partitions %s.", count, t.Partitions, state), "For example, "+worst.Headline+" "+worst.Detail
-	return worst
+	why := v.whyUnhealthy(m, examples...)
+	return past.Verdict{
+		Level: levelOf(health), Headline: fmt.Sprintf("%d of %d partitions %s%s", count, t.Partitions, state, because(why)),
+		Detail: sentences(effect, why.Detail), Command: nextCommand(m, why.Command, fmt.Sprintf("%s-%d", t.Name, n)),
+	}
 }
 
 // ClusterVerdict is [past.Moment.Verdict] with the command that the latest diagnosis advises for a broker that is down.

@@ -76,9 +76,9 @@ func (t Topic) Listed() ListedTopic {
 		if p.Leader < 0 {
 			s.Leaderless++
 		}
-		s.SizeBytes = plus(s.SizeBytes, p.SizeBytes)
+		s.SizeBytes = Plus(s.SizeBytes, p.SizeBytes)
 		for _, log := range p.Logs {
-			s.DiskBytes = plus(s.DiskBytes, log.SizeBytes)
+			s.DiskBytes = Plus(s.DiskBytes, log.SizeBytes)
 		}
 	}
 	if slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.SizeBytes == nil }) {
@@ -100,8 +100,8 @@ func (t Topic) Offsets() *int64 {
 	return &sum
 }
 
-// plus returns the sum of the values that are known.
-func plus(a, b *int64) *int64 {
+// Plus returns the sum of the values that are known.
+func Plus[T int64 | float64](a, b *T) *T {
 	switch {
 	case a == nil:
 		return b

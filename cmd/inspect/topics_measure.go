@@ -180,9 +180,13 @@ func logsIn(resp *kmsg.DescribeLogDirsResponse) iter.Seq2[PartitionID, ReplicaLo
 	}
 }
 
+// warnSilent warns once, because all brokers fail alike on a machine that cannot reach their network.
 func (a *Admin) warnSilent(silent map[int32]error) {
-	for _, broker := range slices.Sorted(maps.Keys(silent)) {
-		a.leaveOut("values", silent[broker])
+	switch brokers := slices.Sorted(maps.Keys(silent)); {
+	case len(brokers) == 1:
+		a.leaveOut("values", silent[brokers[0]])
+	case len(brokers) > 1:
+		a.leaveOut("values", fmt.Errorf("%w; the requests to brokers %s failed too", silent[brokers[0]], ids(brokers[1:])))
 	}
 }
 

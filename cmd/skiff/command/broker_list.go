@@ -43,9 +43,9 @@ show whether a broker is drained. SIZE and FREE need Describe on the cluster.`,
 	}
 }
 
-// freeText returns for example "1.5 GiB (3 %)". The disk's size must be known.
+// freeText returns for example "1.5 GiB (3%)". The disk's size must be known.
 func freeText(d inspect.Disk) string {
-	return fmt.Sprintf("%s (%d %%)", output.Bytes(d.FreeBytes), 100*d.FreeBytes/d.TotalBytes)
+	return fmt.Sprintf("%s (%d%%)", output.Bytes(d.FreeBytes), 100*d.FreeBytes/d.TotalBytes)
 }
 
 // directoryCount formats the number of online log directories, for example "3 (1 cordoned)".

@@ -2,9 +2,11 @@ package command
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
@@ -42,5 +44,20 @@ func TestBrokerWaitWithOnlyBrokersFindsAReplicaThatLags(t *testing.T) {
 		expectExit(t, brokersFinder(c).brokerWait(), fmt.Sprint(follower.ID), exit.CodeUnhealthy, "is not in the ISR of orders-0")
 		c.Heal(follower)
 		expectExit(t, brokersFinder(c).brokerWait(), fmt.Sprint(follower.ID), exit.CodeOK, "active")
+
+		// A replica that a reassignment adds does not count.
+		c.CreateTopic("moved", 1, 1, nil)
+		from := c.Leader("moved", 0)
+		to := c.Broker(3 - from.ID)
+		fillTopic(t, c, "moved", 1)
+		c.Quorum.Net.Partition(from.Name, to.Name)
+		var move kadm.AlterPartitionAssignmentsReq
+		move.Assign("moved", 0, []int32{from.ID, to.ID})
+		if _, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil {
+			t.Fatal(err)
+		}
+		if out := expectExit(t, brokersFinder(c).brokerWait(), fmt.Sprint(to.ID), exit.CodeOK, "active"); !strings.HasSuffix(out, " 1\n") {
+			t.Errorf("want one replica out of the ISR:\n%s", out)
+		}
 	})
 }

@@ -49,7 +49,7 @@ func TestDeniedColumnsAreLeftOutWithANote(t *testing.T) {
 		}
 		expect(expectExit(t, f.topicDescribe(), "orders", exit.CodeOK, "retention.ms=-1"), `orders-0 +1 +1 +1 +0 +7 +511 B\n`)
 		expect(expectExit(t, f.topicList(), "", exit.CodeOK, "SIZE"), `orders +1 +1 +0 +0 +511 B\n`)
-		expect(expectExit(t, f.brokerList(), "", exit.CodeOK, "FREE"), `1 +active +- +2 +2 +0 +511 B +[\d.]+ .iB \(\d+ %\)\n`)
+		expect(expectExit(t, f.brokerList(), "", exit.CodeOK, "FREE"), `1 +active +- +2 +2 +0 +511 B +[\d.]+ .iB \(\d+%\)\n`)
 		expectExit(t, f.brokerDescribe(), "1", exit.CodeOK, "leader, 511 B")
 
 		admin := kadm.NewClient(c.Client())
