@@ -28,6 +28,14 @@ func KafkaMessage(err error, message string) string {
 	return refused.Message + ": " + message
 }
 
+// ItemError adds the name and the next step to the Kafka error of a group or another item. It returns nil for nil.
+func ItemError(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &exit.Error{Code: exit.CodeFailed, Cause: name + ": " + KafkaMessage(err, ""), Fix: ForError(err), Err: err}
+}
+
 // ForError returns the next step for a Kafka error, or "".
 func ForError(err error) string {
 	var refused *kerr.Error
@@ -40,6 +48,8 @@ func ForError(err error) string {
 		return "check sasl.mechanism and sasl.jaas.config in the file of --command-config"
 	case refused.Code == kerr.GroupIDNotFound.Code:
 		return "`skiff group list` shows the existing groups"
+	case refused.Code == kerr.CoordinatorNotAvailable.Code:
+		return "`skiff doctor` shows whether a broker is down, or a partition of the coordinator's topic has no leader"
 	case refused.Code == kerr.TransactionalIDNotFound.Code:
 		return "`skiff txn list` shows the existing transactional ids"
 	}

@@ -32,9 +32,12 @@ type Console struct {
 	cluster *inspect.Cluster
 	past    *inspect.View
 	traffic *inspect.TrafficMonitor
+	lag     lagSamples
 	cache   *cache
 	assets  *assets
 	mux     *http.ServeMux
+	// transactions is set by the loads of the pages of transactions.
+	transactions transactionPaces
 	// pages are those of the function of the same name.
 	pages []page
 	// templates has a *sync.Pool of *renderer for each template name.
@@ -54,6 +57,7 @@ func New(cfg Config) *Console {
 		mux: http.NewServeMux(), pages: pages(), streams: make(chan struct{}, streamsMax), squaresMax: squaresMax,
 	}
 	c.traffic = cfg.Cluster.NewTrafficMonitor()
+	c.lag.monitor = cfg.Cluster.GroupMonitor(c.currentImage)
 	for _, p := range c.pages {
 		c.mux.Handle("GET "+p.pattern(), c.handler(p))
 	}
@@ -69,6 +73,7 @@ func (c *Console) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { c.past.Run(ctx) })
 	loops.Go(func() { c.traffic.Run(ctx, c.currentImage) })
+	loops.Go(func() { c.sampleLag(ctx) })
 	loops.Go(func() { c.cache.run(ctx) })
 	loops.Wait()
 }

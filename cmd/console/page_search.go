@@ -1,11 +1,9 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
 )
@@ -50,13 +48,15 @@ func (c *Console) searchPage(r *request) (*view, error) {
 }
 
 func (c *Console) groupNames(r *request) func() part[[]string] {
-	return fetch(r, "group names", 10*time.Second, func(ctx context.Context) (names []string, _ error) {
-		groups, err := c.cluster.GroupMonitor(nil).List(ctx)
-		for _, g := range groups.Value {
-			names = append(names, g.Group)
+	wait := c.allGroups(r)
+	return func() part[[]string] {
+		all := wait()
+		names := part[[]string]{Err: all.Err}
+		for _, g := range all.Value.groups {
+			names.Value = append(names.Value, g.Group)
 		}
-		return names, err
-	})
+		return names
+	}
 }
 
 // addMetadata adds the topics, the partition and the brokers that match.

@@ -18,6 +18,7 @@ type topicData struct {
 	Offsets     *int64
 	Measurement measurement
 	Traffic     traffic
+	Readers     readers
 	// Columns are the brokers that have a replica of one of the Rows.
 	Columns  []brokerColumn
 	Rows     []partitionRow
@@ -88,6 +89,7 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	shown := inspect.TopicOf(r.Image, t.Topic, numbers...)
 	shown.CopyMeasures(measured.Value.Value.Topic)
 	data.setMatrix(r.Image, shown)
+	data.Readers = readersOf(c.allGroups(r)(), t.Name)
 	return &view{Title: t.Name, Data: data}, nil
 }
 

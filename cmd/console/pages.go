@@ -37,6 +37,10 @@ func pages() []page {
 		// Records.
 
 		// Groups and transactions.
+		{path: "/groups", template: "groups", nav: "Groups", brokersOnly: true, load: (*Console).groupsPage},
+		{path: "/groups/{group}", template: "group", nav: "Groups", brokersOnly: true, load: (*Console).groupPage},
+		{path: "/transactions", template: "transactions", nav: "Transactions", brokersOnly: true, load: (*Console).transactionsPage},
+		{path: "/transactions/{id}", template: "transaction", nav: "Transactions", brokersOnly: true, load: (*Console).transactionPage},
 
 		// Access.
 		{path: "/access", template: "access", nav: "Access", load: (*Console).accessPage},

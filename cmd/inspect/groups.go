@@ -15,7 +15,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 )
 
@@ -30,7 +29,7 @@ const (
 // Describe on the groups and their topics, and Read on a topic for its lag in seconds. It is safe for concurrent use.
 type GroupMonitor struct {
 	cluster *Cluster
-	image   func() *fsm.Image
+	image   func(context.Context) *fsm.Image
 
 	// mu guards the following.
 	mu sync.Mutex
@@ -40,10 +39,10 @@ type GroupMonitor struct {
 	denied map[string]time.Time
 }
 
-// GroupMonitor returns a monitor without samples. image is as for [Cluster.WithAdminAt], and may be nil.
-func (c *Cluster) GroupMonitor(image func() *fsm.Image) *GroupMonitor {
+// GroupMonitor returns a monitor without samples. image returns the argument of [Cluster.WithAdminAt], and may be nil.
+func (c *Cluster) GroupMonitor(image func(context.Context) *fsm.Image) *GroupMonitor {
 	if image == nil {
-		image = func() *fsm.Image { return nil }
+		image = func(context.Context) *fsm.Image { return nil }
 	}
 	return &GroupMonitor{cluster: c, image: image, last: map[string]lag.Group{}, denied: map[string]time.Time{}}
 }
@@ -52,11 +51,13 @@ func (c *Cluster) GroupMonitor(image func() *fsm.Image) *GroupMonitor {
 // previous sample. If only some brokers or groups fail, it warns.
 func (m *GroupMonitor) List(ctx context.Context) (r Result[[]lag.Group], err error) {
 	r.Value = []lag.Group{}
-	r.Warnings, err = m.cluster.WithAdminAt(ctx, m.image(), func(ctx context.Context, a *Admin) error {
+	img := m.image(ctx)
+	r.Warnings, err = m.cluster.WithAdminAt(ctx, img, func(ctx context.Context, a *Admin) error {
 		groups, err := a.listGroups(ctx)
 		if err != nil {
 			return err
 		}
+		a.warnings = append(a.warnings, leaderlessWarning(img, fsm.OffsetsTopic)...)
 		for chunk := range slices.Chunk(groups, groupsPerRequest) {
 			a.describeGroups(ctx, chunk)
 			a.readCommitted(ctx, chunk)
@@ -81,9 +82,25 @@ func (m *GroupMonitor) List(ctx context.Context) (r Result[[]lag.Group], err err
 	return r, err
 }
 
+// leaderlessWarning warns if a partition of a coordinator's topic has no leader, because no broker lists its ids then.
+// img may be nil.
+func leaderlessWarning(img *fsm.Image, topic string) []string {
+	if img == nil {
+		return nil
+	}
+	if t, exists := img.TopicByName(topic); exists {
+		for n, p := range t.Partitions() {
+			if p.Leader == fsm.NoLeader {
+				return []string{fmt.Sprintf("the list may be incomplete: %s-%d has no leader", topic, n)}
+			}
+		}
+	}
+	return nil
+}
+
 // Describe samples the named groups, and returns one element for each name. It retries while a coordinator moves.
 func (m *GroupMonitor) Describe(ctx context.Context, names []string) (r Result[[]lag.Group], err error) {
-	r.Warnings, err = m.cluster.WithAdminAt(ctx, m.image(), func(ctx context.Context, a *Admin) error {
+	r.Warnings, err = m.cluster.WithAdminAt(ctx, m.image(ctx), func(ctx context.Context, a *Admin) error {
 		groups, err := a.findGroups(ctx, slices.Compact(slices.Sorted(slices.Values(names))), m.hasSamples())
 		if err == nil {
 			err = m.measure(ctx, a, groups, nil)
@@ -105,10 +122,7 @@ func (m *GroupMonitor) DescribeOne(ctx context.Context, name string) (Result[lag
 	if err != nil {
 		return Result[lag.Group]{Warnings: r.Warnings}, err
 	}
-	if g := r.Value[0]; g.Err != nil {
-		err = &exit.Error{Code: exit.CodeFailed, Cause: name + ": " + advice.KafkaMessage(g.Err, ""), Fix: advice.ForError(g.Err), Err: g.Err}
-	}
-	return Result[lag.Group]{r.Value[0], r.Warnings}, err
+	return Result[lag.Group]{r.Value[0], r.Warnings}, advice.ItemError(name, r.Value[0].Err)
 }
 
 // Explain samples a group until its diagnosis is final, or until ctx is done. It calls waiting once if it needs a second
@@ -149,7 +163,7 @@ func (m *GroupMonitor) measure(ctx context.Context, a *Admin, groups []*lag.Grou
 	var wanted []*lag.Offset
 	for _, g := range groups {
 		g.Time = now
-		g.Follow(m.previous(g.Group))
+		g.Follow(m.Last(g.Group))
 		for i := range g.Offsets {
 			if o := &g.Offsets[i]; o.Behind() > 0 && o.Next == nil && (only == nil || only(o, now)) {
 				wanted = append(wanted, o)
@@ -169,7 +183,8 @@ func (m *GroupMonitor) measure(ctx context.Context, a *Admin, groups []*lag.Grou
 	return nil
 }
 
-func (m *GroupMonitor) previous(name string) lag.Group {
+// Last returns the newest successful sample of a group, or the zero Group.
+func (m *GroupMonitor) Last(name string) lag.Group {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.last[name]

@@ -89,7 +89,7 @@ func (m *GroupMonitor) deny(topic string) {
 // nextRecord fetches the first record that the group has not committed. It skips markers, and below the last stable
 // offset also aborted records.
 func nextRecord(ctx context.Context, leader *kgo.Broker, topic [16]byte, o lag.Offset) (*lag.Record, error) {
-	offset := max(*o.Committed, o.Start)
+	offset := o.NextOffset()
 	for fetches := 0; offset < *o.End; fetches++ {
 		if fetches == ageFetchesMax {
 			return nil, fmt.Errorf("offsets %d to %d have only markers and aborted records", *o.Committed, offset)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -50,9 +49,15 @@ func (a *Admin) findGroups(ctx context.Context, names []string, someExist bool) 
 			return g.Err == nil || ok && !refused.Retriable
 		})
 		if len(pending) == 0 || !sleep.For(ctx, pollInterval) {
-			return groups, nil
+			break
 		}
 	}
+	for _, g := range groups {
+		if errors.Is(g.Err, context.DeadlineExceeded) { // the client retries FindCoordinator, and drops its error
+			g.Err = kerr.CoordinatorNotAvailable
+		}
+	}
+	return groups, nil
 }
 
 // findCoordinators resets the groups to their names and coordinators.
@@ -72,31 +77,14 @@ func (a *Admin) findCoordinators(ctx context.Context, groups []*lag.Group) {
 
 // listGroups returns what the brokers list, sorted by name. It fails only if no broker responds.
 func (a *Admin) listGroups(ctx context.Context) ([]*lag.Group, error) {
-	brokers, err := a.metadataOf(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	requests := map[int32]kmsg.Request{}
-	for _, b := range brokers.Brokers {
-		requests[b.NodeID] = kmsg.NewPtrListGroupsRequest()
-	}
-	responses, failed := askEach[*kmsg.ListGroupsResponse](ctx, a, requests)
+	lists, err := listOnEachBroker(ctx, a, kmsg.NewPtrListGroupsRequest, func(resp *kmsg.ListGroupsResponse) int16 { return resp.ErrorCode })
 	groups := map[string]*lag.Group{}
-	for broker, resp := range responses {
-		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-			failed[broker] = fmt.Errorf("broker %d: %w", broker, err)
-		}
+	for broker, resp := range lists {
 		for _, g := range resp.Groups {
 			groups[g.Group] = &lag.Group{Group: g.Group, Type: g.GroupType, State: g.GroupState, ProtocolType: g.ProtocolType, Coordinator: broker}
 		}
 	}
-	for _, broker := range slices.Sorted(maps.Keys(failed)) {
-		if len(responses) == 0 {
-			return nil, failed[broker]
-		}
-		a.warnings = append(a.warnings, fmt.Sprint("the list may be incomplete: ", failed[broker]))
-	}
-	return slices.SortedFunc(maps.Values(groups), func(a, b *lag.Group) int { return cmp.Compare(a.Group, b.Group) }), nil
+	return slices.SortedFunc(maps.Values(groups), func(a, b *lag.Group) int { return cmp.Compare(a.Group, b.Group) }), err
 }
 
 func groupNames(groups []*lag.Group) (names []string) {

@@ -72,9 +72,9 @@ func (c *Cluster) Transactions(ctx context.Context, states []string) (r Result[[
 }
 
 // DescribeTransactions returns one element for each id. If __transaction_state does not exist, it skips the request,
-// because FindCoordinator would create that topic.
-func (c *Cluster) DescribeTransactions(ctx context.Context, ids []string) (r Result[[]Transaction], err error) {
-	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
+// because FindCoordinator would create that topic. img is as for [Cluster.WithAdminAt].
+func (c *Cluster) DescribeTransactions(ctx context.Context, img *fsm.Image, ids []string) (r Result[[]Transaction], err error) {
+	r.Warnings, err = c.WithAdminAt(ctx, img, func(ctx context.Context, admin *Admin) error {
 		there, err := admin.hasTopic(ctx, fsm.TransactionsTopic)
 		if errors.Is(err, kerr.TopicAuthorizationFailed) { // the right on the id is enough, as for Kafka's tool
 			there, err = true, nil

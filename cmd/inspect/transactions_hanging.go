@@ -54,14 +54,18 @@ func (c *Cluster) HangingTransactions(ctx context.Context, topics []string) (r R
 				return exit.Failed(advice.ForError(topic.Err), "%s: %s", topic.Topic, advice.KafkaMessage(topic.Err, ""))
 			}
 		}
-		open, unread := admin.openTransactions(ctx, details.TopicsSet())
-		if unread != nil {
-			admin.warnings = append(admin.warnings, fmt.Sprint("the result may be incomplete: ", unread))
-		}
-		r.Value, err = admin.hanging(ctx, open)
+		r.Value, err = admin.searchHanging(ctx, details.TopicsSet())
 		return err
 	})
 	return r, err
+}
+
+func (a *Admin) searchHanging(ctx context.Context, partitions kadm.TopicsSet) ([]OpenTransaction, error) {
+	open, unread := a.openTransactions(ctx, partitions)
+	if unread != nil {
+		a.warnings = append(a.warnings, fmt.Sprint("the result may be incomplete: ", unread))
+	}
+	return a.hanging(ctx, open)
 }
 
 // openTransactions asks the leaders of the partitions. It returns what it has found, sorted, and the first failure.

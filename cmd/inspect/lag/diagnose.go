@@ -214,9 +214,8 @@ func heldFinding(held []*Offset) finding {
 // stuckFinding describes the stuck partitions of one member. If its other partitions move, a record is the likely cause.
 func (g *Group) stuckFinding(who string, list []*Offset, othersMove bool) finding {
 	o := list[0]
-	next := max(*o.Committed, o.Start)
 	f := finding{
-		condition: Stuck, command: fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1", o.Topic, o.Partition, next),
+		condition: Stuck, command: fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1", o.Topic, o.Partition, o.NextOffset()),
 		cause: fmt.Sprintf("%s has not committed %s for at least %s", who, partitionNames(list), Age(o.StillAt(g.Time).Round(time.Second).Seconds())),
 	}
 	f.fix = "read the consumer's log, and restart it if it hangs"
@@ -258,7 +257,7 @@ func (g *Group) checkPace() {
 }
 
 func (g *Group) pace() string {
-	return fmt.Sprintf("the group commits %s records a second, and producers write %s", rate(g.Trend.Committed), rate(g.Trend.Written))
+	return fmt.Sprintf("the group commits %s records a second, and producers write %s", Rate(g.Trend.Committed), Rate(g.Trend.Written))
 }
 
 func (g *Group) addSlow() {
@@ -310,20 +309,20 @@ func (g *Group) addNotes() {
 	note("the lag leaves out %s, because no leader has reported the end offset", func(o *Offset) bool { return o.Committed != nil && o.End == nil })
 	note("the lag includes %s, although no member subscribes to the topic", func(o *Offset) bool { return !o.consumed && o.Behind() > 0 })
 	note("the lag of %s has no record to read, only transaction markers or aborted or deleted records", func(o *Offset) bool { return o.Next != nil && o.Next.Time.IsZero() })
-	if hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Subscribed())), g.Reads); len(hidden) > 0 {
+	if hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Subscribed())), g.reads); len(hidden) > 0 {
 		g.Diagnosis.Notes = append(g.Diagnosis.Notes, "members subscribe to "+some(hidden)+", but no such topic exists, or this user may not describe it")
 	}
 }
 
-// Headline returns for example "is stuck".
-func (d Diagnosis) Headline() string {
-	switch d.Condition { //nolint:exhaustive // the others are adjectives
+// Predicate returns for example "is stuck".
+func (c Condition) Predicate() string {
+	switch c { //nolint:exhaustive // the others are adjectives
 	case WithoutMembers:
 		return "has no members"
 	case OutOfRange:
 		return "has an offset out of range"
 	}
-	return "is " + string(d.Condition)
+	return "is " + string(c)
 }
 
 // LagText returns for example "1,200 records and 3m20s, growing by 12/s".

@@ -42,7 +42,7 @@ func (t Trend) String() string {
 	if t.Direction == Steady {
 		return string(Steady)
 	}
-	return fmt.Sprintf("%s by %s/s", t.Direction, rate(math.Abs(t.Written-t.Committed)))
+	return fmt.Sprintf("%s by %s/s", t.Direction, Rate(math.Abs(t.Written-t.Committed)))
 }
 
 // Event is a change that a sample has shown. It happened between that sample and the previous one.

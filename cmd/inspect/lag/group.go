@@ -5,6 +5,7 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -89,6 +90,11 @@ func (m Member) Label() string {
 		return m.ID[:at]
 	}
 	return m.ID
+}
+
+// IsMoving reports whether the member has a target that differs from its assignment.
+func (m Member) IsMoving() bool {
+	return m.Target != nil && !maps.EqualFunc(m.Target, m.Assignment, slices.Equal)
 }
 
 func (m Member) name() string { return "member " + m.Label() + " on " + m.Host }
@@ -195,6 +201,9 @@ func (o Offset) Behind() int64 {
 	return max(*o.Lag, 0)
 }
 
+// NextOffset returns the offset from which the group reads. It is valid only if Lag is positive.
+func (o Offset) NextOffset() int64 { return max(*o.Committed, o.Start) }
+
 // StillAt returns how long the samples up to now have shown lag without a commit.
 func (o Offset) StillAt(now time.Time) time.Duration {
 	if o.stillSince.IsZero() {
@@ -249,8 +258,8 @@ type Summary struct {
 	Problem   bool      `json:"problem"`
 }
 
-// Summary returns the group with its lag in one topic, or in all topics if topic is empty.
-func (g Group) Summary(topic string) Summary {
+// summary returns the group with its lag in one topic, or in all topics if topic is empty.
+func (g Group) summary(topic string) Summary {
 	s := Summary{
 		Group: g.Group, Type: g.Type, State: g.State, ProtocolType: g.ProtocolType, Coordinator: g.Coordinator, Topics: []string{}, Condition: Unknown,
 	}
@@ -269,8 +278,44 @@ func (g Group) Summary(topic string) Summary {
 	return s
 }
 
-// Reads reports whether the group has subscribed to a topic, or has committed an offset in it.
-func (g Group) Reads(topic string) bool {
+// Summaries returns the groups that read a topic, or all groups if topic is empty.
+func Summaries(groups []Group, topic string) []Summary {
+	list := []Summary{}
+	for _, g := range groups {
+		if topic == "" || g.reads(topic) {
+			list = append(list, g.summary(topic))
+		}
+	}
+	return list
+}
+
+// ProblemsFirst orders groups by urgency, and then by name. A running group comes before one without members, because
+// most of those are abandoned.
+func ProblemsFirst(a, b Summary) int {
+	rank := func(s Summary) int {
+		switch {
+		case s.Condition == Stuck:
+			return 0
+		case s.Problem && s.State != StateEmpty || s.Condition == Unknown:
+			return 1
+		case s.Problem:
+			return 2
+		case s.State != StateEmpty:
+			return 3
+		}
+		return 4
+	}
+	size := func(s Summary) int64 { // the lag of a healthy group swings, so its row would jump
+		if !s.Problem || s.Lag == nil {
+			return 0
+		}
+		return *s.Lag
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(size(b), size(a)), cmp.Compare(a.Group, b.Group))
+}
+
+// reads reports whether the group has subscribed to a topic, or has committed an offset in it.
+func (g Group) reads(topic string) bool {
 	_, found := slices.BinarySearchFunc(g.Offsets, topic, func(o Offset, topic string) int { return strings.Compare(o.Topic, topic) })
 	return found
 }

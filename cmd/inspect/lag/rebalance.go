@@ -88,13 +88,16 @@ func (g Group) IfOneLeaves() []string {
 	case idle > 0:
 		list = append(list, fmt.Sprintf("up to %s will move; the group has %s without partitions to take over", count(most, "partition"), count(idle, "member")))
 	default:
-		list = append(list, fmt.Sprintf("up to %s will move to the other %s", count(most, "partition"), count(len(g.Members)-1, "member")))
+		list = append(list, fmt.Sprintf("up to %s will move to %s", count(most, "partition"), count(len(g.Members)-1, "other member")))
 	}
 	list = append(list, g.pauseOnLeave())
 	if topics := g.topicsWithOneReader(); len(topics) > 0 {
 		list = append(list, "only one member subscribes to "+some(topics)+", so no other member can take that over")
 	}
-	timeout := map[string]string{TypeClassic: "its session.timeout.ms", TypeConsumer: "consumer.session.timeout.ms"}[g.Type]
+	timeout := "its session.timeout.ms"
+	if g.Type == TypeConsumer {
+		timeout = "consumer.session.timeout.ms"
+	}
 	if static > 0 {
 		return append(list, "a static member keeps its partitions until it returns or "+timeout+" has passed, and they are not read until then")
 	}

@@ -51,7 +51,8 @@ func thousands(n int64) string {
 	return fmt.Sprintf("%s,%03d", thousands(n/1000), n%1000)
 }
 
-func rate(perSecond float64) string {
+// Rate formats records per second. It keeps two digits of a small rate.
+func Rate(perSecond float64) string {
 	if perSecond < 10 {
 		return strconv.FormatFloat(perSecond, 'g', 2, 64)
 	}

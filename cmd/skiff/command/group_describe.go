@@ -171,7 +171,7 @@ func memberRows(g lag.Group) output.Rows {
 	}
 	for _, m := range g.Members {
 		table.Add(m.Label(), m.Host, m.ClientID, m.Type, offsetText(m.Epoch), offsetText(m.Lag), m.Assignment, m.Target, m.ID)
-		if m.Target != nil && m.Target.String() != m.Assignment.String() {
+		if m.IsMoving() {
 			table.Note("moving to " + cmp.Or(m.Target.String(), "no partitions"))
 		}
 	}

@@ -20,14 +20,12 @@ func (f *finder) groupList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			list := []lag.Summary{}
+			list := lag.Summaries(groups, "")
 			table := output.Rows{
 				Head: []string{"group", "type", "state", "members", "lag", "protocol type", "coordinator", "topics"},
 				Wide: []string{"protocol type", "coordinator"},
 			}
-			for _, g := range groups {
-				s := g.Summary("")
-				list = append(list, s)
+			for _, s := range list {
 				table.Add(s.Group, s.Type, s.State, offsetText(s.Members), offsetText(s.Lag), s.ProtocolType, s.Coordinator, strings.Join(s.Topics, " "))
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)

@@ -53,7 +53,7 @@ func (f *finder) txnDescribe() *cobra.Command {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			all, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Transaction], error) {
-				return c.DescribeTransactions(ctx, ids)
+				return c.DescribeTransactions(ctx, nil, ids)
 			})
 			if err != nil {
 				return err
@@ -74,7 +74,7 @@ func (f *finder) txnDescribe() *cobra.Command {
 				if t.StartMs != nil {
 					started = timestampText(*t.StartMs)
 				}
-				table.Add(t.TransactionalID, t.State, t.ProducerID, t.ProducerEpoch, time.Duration(t.TimeoutMs)*time.Millisecond, started,
+				table.Add(t.TransactionalID, t.State, t.ProducerID, t.ProducerEpoch, t.Timeout(), started,
 					t.Coordinator, strings.Join(t.Partitions, " "))
 			}
 			return failed.report(cmd.OutOrStdout(), f.format, list, table)
