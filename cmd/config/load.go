@@ -42,8 +42,11 @@ func (v Value) Shown() string {
 	if v.Key.Secret && v.Text != "" {
 		return "(hidden)"
 	}
-	return v.Text
+	return urlSecret.ReplaceAllString(v.Text, "${1}(hidden)${2}")
 }
+
+// urlSecret matches the user and the password in a URL.
+var urlSecret = regexp.MustCompile(`(://)[^/\s]*(@)`)
 
 // Values holds the values of all keys of a role. Each is valid on its own, but they may contradict each other.
 type Values struct {

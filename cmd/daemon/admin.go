@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
@@ -43,6 +44,8 @@ type Admin struct {
 	Checks func() []Check
 	// Status returns the value that /status encodes as JSON, usually a [Status].
 	Status func() any
+	// Config holds the node's settings for /config. It may be nil.
+	Config *config.Values
 	// Registry holds the metrics for /metrics. It may be nil.
 	Registry *prometheus.Registry
 	// Access protects /status, /metrics and the profiles.
@@ -180,6 +183,7 @@ func (a Admin) Handler() http.Handler {
 	mux.HandleFunc("GET /readyz/in-sync", a.inSync)
 	mux.HandleFunc("GET /healthz", a.readyz)
 	mux.HandleFunc("GET /status", a.status)
+	mux.HandleFunc("GET "+configPath, a.config)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
 	mux.HandleFunc("GET "+profilePath, serveProfile)
 	return mux
@@ -240,7 +244,24 @@ func (a Admin) status(w http.ResponseWriter, _ *http.Request) {
 	if a.Status != nil {
 		status = a.Status()
 	}
-	body, err := json.MarshalIndent(status, "", "  ")
+	writeJSON(w, status)
+}
+
+// configPath is the page with the configuration that the node has started with.
+const configPath = "/config"
+
+func (a Admin) config(w http.ResponseWriter, _ *http.Request) {
+	list := []map[string]string{}
+	if a.Config != nil {
+		for _, v := range a.Config.All() {
+			list = append(list, map[string]string{"key": v.Key.Name, "value": v.Shown(), "source": v.Source.String()})
+		}
+	}
+	writeJSON(w, list)
+}
+
+func writeJSON(w http.ResponseWriter, value any) {
+	body, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

@@ -55,6 +55,9 @@ func (a AdminAccess) guard(bound net.Addr, next http.Handler) http.Handler {
 			// A web page could otherwise read the response, by pointing its own DNS name at 127.0.0.1.
 			http.Error(w, "the Host header must be localhost or an IP address", http.StatusForbidden)
 			return
+		case open && !onLoopback && path == configPath:
+			http.Error(w, "this page needs admin.tls, admin.token or an address on loopback in admin.listeners", http.StatusForbidden)
+			return
 		case open || a.hasToken(r):
 		case r.TLS != nil && len(r.TLS.VerifiedChains) > 0:
 			if err := a.authorize(r); err != nil {
@@ -90,8 +93,12 @@ func (a AdminAccess) authorize(r *http.Request) error {
 	}
 	address, _ := netip.ParseAddrPort(r.RemoteAddr) // zero on a test network
 	rights := a.checker.RightsAt(img, authorizer.Client{Principal: peer.Principal.String(), Address: address.Addr().Unmap()}, "AdminPage")
-	if !rights.Authorize(authorizer.Describe, authorizer.Cluster()) {
-		return fmt.Errorf("this page needs Describe on the cluster; grant it with `skiff acl add --allow-principal '%s' --operation describe --cluster`", peer.Principal)
+	operation, flag := authorizer.Describe, "describe"
+	if r.URL.Path == configPath {
+		operation, flag = authorizer.DescribeConfigs, "describe-configs"
+	}
+	if !rights.Authorize(operation, authorizer.Cluster()) {
+		return fmt.Errorf("this page needs %s on the cluster; grant it with `skiff acl add --allow-principal '%s' --operation %s --cluster`", operation, peer.Principal, flag)
 	}
 	return nil
 }

@@ -4,7 +4,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -64,6 +66,16 @@ func TestAdminPagesNeedCredentialsAndHealthChecksDoNot(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("case %d, %s: got %d (%v), want %d", i, c.url, got, err, c.want)
+		}
+	}
+}
+
+func TestConfigIsNotServedToOtherMachinesWithoutCredentials(t *testing.T) {
+	for ip, want := range map[string]int{"127.0.0.1": http.StatusOK, "0.0.0.0": http.StatusForbidden} {
+		response := httptest.NewRecorder()
+		guarded := AdminAccess{}.guard(&net.TCPAddr{IP: net.ParseIP(ip)}, Admin{}.Handler())
+		if guarded.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "http://localhost/config", nil)); response.Code != want {
+			t.Errorf("a listener on %s responds with %d, want %d", ip, response.Code, want)
 		}
 	}
 }

@@ -24,7 +24,19 @@ type Move struct {
 	TotalBytes  *int64 `json:"total_bytes"`
 }
 
-// MovesOf returns the running reassignments, without their sizes. The partitions of a topic are adjacent.
+// Moves returns the running reassignments at a moment as for [Cluster.ImageAt]. For the present it adds their sizes.
+func (c *Cluster) Moves(ctx context.Context, moment string) (r Result[[]Move], _ error) {
+	facts, err := c.FencingFacts(ctx, moment)
+	if r.Warnings = facts.Warnings; err != nil {
+		return r, err
+	}
+	if r.Value = MovesOf(facts.Value); moment == "" {
+		r.Warnings = append(r.Warnings, c.MeasureMoves(ctx, facts.Value, r.Value)...)
+	}
+	return r, nil
+}
+
+// MovesOf returns the running reassignments, without their sizes.
 func MovesOf(facts explain.Facts) []Move {
 	moves := []Move{}
 	for topic := range facts.Image.Topics() {

@@ -93,6 +93,7 @@ var layers = []string{
 	"cmd/inspect/lag",
 	"cmd/inspect/past",
 	"cmd/inspect",
+	"cmd/inspect/bundle",
 	"cmd/inspect/records",
 	"cmd/pipe",
 	"cmd/console/login",

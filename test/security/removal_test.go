@@ -116,6 +116,9 @@ func (p *productionSetup) adminPagesNeedDescribe() {
 	p.expectPages(prometheus, http.StatusForbidden)
 	p.expect("skiff acl add --allow-principal User:CN=prometheus --operation describe --cluster"+asAdmin, "")
 	p.expectPages(prometheus, http.StatusOK)
+	const bundle = "skiff debug bundle b.tar.gz --overwrite --admin c1.example:9644,b1.example:9645"
+	p.expect(bundle+asAdmin+"; tar tzf b.tar.gz | grep -c -e quorum-101/config.json -e broker-1/config.json | grep 2", "")
+	p.expect(bundle+quorumAddresses+" --command-config "+prometheus+" | grep 'config.json.*needs DescribeConfigs'", "")
 
 	deny := "skiff pki deny --cert pki/prometheus/" + pki.CertFile + asAdmin
 	p.expect(deny+" --dry-run | grep denied; test $(skiff pki denied -o json"+asAdmin+") = []", "")

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // admin connects the admin server to the broker.
-func admin(broker *brokerd.Broker, stores tlsfiles.Set, access daemon.AdminAccess) daemon.Admin {
+func admin(broker *brokerd.Broker, values *config.Values, stores tlsfiles.Set, access daemon.AdminAccess) daemon.Admin {
 	registry := daemon.NewRegistry()
 	registry.MustRegister(brokerd.NewCollector(broker), stores)
 	status := func() brokerd.Status { return checkCertificates(broker.Status(), stores.Status(), time.Now()) }
@@ -20,6 +21,7 @@ func admin(broker *brokerd.Broker, stores tlsfiles.Set, access daemon.AdminAcces
 		Ready:    func() (bool, string) { s := status(); return s.Ready, s.NotReady },
 		InSync:   func() (bool, string) { s := broker.Status(); return s.OutOfSync == "", s.OutOfSync },
 		Status:   func() any { return adminStatus(status(), stores) },
+		Config:   values,
 		Registry: registry,
 		Access:   access,
 	}

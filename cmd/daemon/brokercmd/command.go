@@ -110,7 +110,7 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 		}
 		return err
 	}
-	stopAdmin := daemon.ServeAll(admins, admin(broker, stores, access), logger)
+	stopAdmin := daemon.ServeAll(admins, admin(broker, cfg.Values, stores, access), logger)
 	defer stopAdmin()
 	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
 	daemon.NotifyStarted(logger)

@@ -6,13 +6,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum"
 )
 
 // admin connects the admin server to the node.
-func admin(node *quorum.Node, registry *prometheus.Registry, access daemon.AdminAccess) daemon.Admin {
+func admin(node *quorum.Node, values *config.Values, registry *prometheus.Registry, access daemon.AdminAccess) daemon.Admin {
 	access.Image = node.Image
 	return daemon.Admin{
 		Ready:  func() (bool, string) { s := node.Status(); return s.Ready, s.NotReady },
@@ -22,6 +23,7 @@ func admin(node *quorum.Node, registry *prometheus.Registry, access daemon.Admin
 			status.TLS = append(status.TLS, tlsfiles.NewSet(access.TLS).Status()...)
 			return status
 		},
+		Config:   values,
 		Registry: registry,
 		Access:   access,
 	}

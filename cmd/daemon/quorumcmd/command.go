@@ -112,7 +112,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 		}
 		return err
 	}
-	stopAdmin := daemon.ServeAll(admins, admin(node, registry, access), logger)
+	stopAdmin := daemon.ServeAll(admins, admin(node, cfg.Values, registry, access), logger)
 	defer stopAdmin()
 	logger.Info("quorumd starting", "version", daemon.Version(), "address", node.Addr().String(),
 		"admin", daemon.Addresses(admins), "dir", cfg.DataDir)

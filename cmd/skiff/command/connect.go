@@ -214,13 +214,21 @@ func requestContext(kind string) *controllerv1.RequestContext {
 
 // openCluster returns the cluster that the flags name. The caller closes it.
 func (f *finder) openCluster() (*inspect.Cluster, error) {
-	found, err := f.find()
+	cfg, err := f.clusterConfig()
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := f.clientConfig()
+	return inspect.New(cfg), nil
+}
+
+// clusterConfig returns the addresses and the credentials of the cluster that the flags name.
+func (f *finder) clusterConfig() (cfg inspect.Config, _ error) {
+	found, err := f.find()
 	if err != nil {
-		return nil, err
+		return cfg, err
+	}
+	if cfg, err = f.clientConfig(); err != nil {
+		return cfg, err
 	}
 	cfg.Controllers, cfg.Brokers, cfg.ClientAddresses = found.controllers, found.brokers, slices.Concat(found.brokers, found.tlsBrokers)
 	if cfg.Credentials.Protocol == "SSL" && len(found.tlsBrokers) > 0 {
@@ -229,7 +237,7 @@ func (f *finder) openCluster() (*inspect.Cluster, error) {
 	if found.local {
 		cfg.LocalFixes = f.fetchLocalFixes
 	}
-	return inspect.New(cfg), nil
+	return cfg, nil
 }
 
 // readCluster makes one call to the cluster, and prints the warnings of the result.

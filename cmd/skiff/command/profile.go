@@ -179,12 +179,7 @@ func profileShow() *cobra.Command {
 	format := output.Table
 	cmd := &cobra.Command{
 		Use: "show [NAME]", Short: "Show a profile; without a name, the one in SKIFF_PROFILE or the current one", ValidArgsFunction: completeProfile,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return nil
-			}
-			return oneArg(cmd, args)
-		},
+		Args: optionalArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := profile.Read(profile.Path())
 			if err != nil {

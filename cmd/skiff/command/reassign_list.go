@@ -21,16 +21,7 @@ func (f *finder) reassignList() *cobra.Command {
 			}
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			moves, err := readCluster(f, func(c *inspect.Cluster) (r inspect.Result[[]inspect.Move], _ error) {
-				facts, err := c.FencingFacts(ctx, f.asOf)
-				if r.Warnings = facts.Warnings; err != nil {
-					return r, err
-				}
-				if r.Value = inspect.MovesOf(facts.Value); f.asOf == "" { // sizes have no history
-					r.Warnings = append(r.Warnings, c.MeasureMoves(ctx, facts.Value, r.Value)...)
-				}
-				return r, nil
-			})
+			moves, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Move], error) { return c.Moves(ctx, f.asOf) })
 			if err != nil {
 				return err
 			}

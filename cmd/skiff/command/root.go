@@ -44,9 +44,9 @@ func Command() *cobra.Command {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
 	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand())...)
-	addHelpGroup(root, "Use a cluster:", topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
+	addHelpGroup(root, "Use a cluster:", consoleCommand(), topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
 	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
-	addHelpGroup(root, "Diagnose problems:", consoleCommand(), doctorCommand(), explainCommand(), historyCommand(), healthCommand(), logCommand(), versionCommand())
+	addHelpGroup(root, "Diagnose problems:", doctorCommand(), explainCommand(), historyCommand(), healthCommand(), debugCommand(), logCommand(), versionCommand())
 	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), reassignCommand(), electCommand(), featureCommand())
 	addHelpGroup(root, toolGroup, profileCommand())
 	root.SetHelpCommandGroupID(toolGroup)
@@ -113,6 +113,14 @@ func oneArg(cmd *cobra.Command, args []string) error {
 		return nonEmptyArgs(cmd, args)
 	}
 	return exit.Usage(cmd.CommandPath()+" --help", "%s takes one argument, got %d", cmd.CommandPath(), len(args))
+}
+
+// optionalArg allows one non-empty argument.
+func optionalArg(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	return oneArg(cmd, args)
 }
 
 // atLeastOneArg requires one or more non-empty arguments.
