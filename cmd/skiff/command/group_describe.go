@@ -139,7 +139,7 @@ func offsetText[T int | int32 | int64](offset *T) string {
 func partitionRows(g lag.Group) output.Rows {
 	table := output.Rows{
 		Head: []string{"topic", "partition", "committed", "end", "lag", "lag time", "member", "host", "member id"},
-		Wide: []string{"host", "member id"},
+		Wide: []string{"host", "member id"}, Spill: []string{"member"},
 	}
 	members := map[string]lag.Member{}
 	for _, m := range g.Members {

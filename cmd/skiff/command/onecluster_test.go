@@ -34,14 +34,15 @@ func finderOf(c *quorumtest.Cluster) *finder {
 // expectExit runs a command, and checks its exit code and that its output contains text. It returns the output.
 func expectExit(t *testing.T, cmd *cobra.Command, args string, code int, text string) string {
 	t.Helper()
-	var out strings.Builder
+	var out, stdout strings.Builder
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs(strings.Fields(args))
-	cmd.SetOut(&out)
+	cmd.SetOut(io.MultiWriter(&out, &stdout))
 	cmd.SetErr(&out)
 	if got := config.Report(&out, "skiff", cmd.ExecuteContext(t.Context())); got != code || !strings.Contains(out.String(), text) {
 		t.Errorf("%s %s: exit code %d, want %d with %q\n%s", cmd.Name(), args, got, code, text, &out)
 	}
+	expectNarrow(t, cmd.Name(), strings.Fields(args), stdout.String())
 	return out.String()
 }
 

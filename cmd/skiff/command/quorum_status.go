@@ -44,6 +44,7 @@ func quorumTable(s inspect.Quorum) output.Rows {
 	table := output.Rows{
 		Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble"},
 		Wide: []string{"term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "build"}, Below: []string{"trouble"},
+		Spill: []string{"address"},
 	}
 	builds := map[string]bool{}
 	for _, n := range s.Nodes {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -56,8 +55,9 @@ func TestStatusAndMetricsShowTheMembers(t *testing.T) {
 		checkMembershipMetrics(t, registries[leader.ID], "change_in_progress=1 failure_tolerance=0 healthy_voters=2 learners=1 voters=3")
 		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "\n    trouble: node 104 cannot reach")
 		wide := finderOf(c)
-		wide.format = output.Wide
-		out := expectExit(t, wide.quorumStatus(), "", exit.CodeUnhealthy, "BEHIND  HEARD")
+		status := wide.quorumStatus()
+		status.Flags().VarP(&wide.format, "output", "o", "")
+		out := expectExit(t, status, "-o wide", exit.CodeUnhealthy, "BEHIND  HEARD")
 		for id, cells := range map[int32]string{
 			leader.ID: `true +0 +- +1.4.0 `, follower.ID: `false +0 +(0s|\d+ms) +1.4.0 `, stopped.ID: `false +- +2\d[.\d]*s +- `,
 			learner.ID: `learner .* false +0 +(0s|\d+ms) +1.4.0 .*cannot reach`,

@@ -27,6 +27,7 @@ func skiff(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
 	code = Main(args, &out, &errs)
+	expectNarrow(t, "skiff", args, out.String())
 	return code, out.String(), errs.String()
 }
 

@@ -69,7 +69,7 @@ func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
 func partitionTable(list []inspect.Topic) output.Rows {
 	table := output.Rows{
 		Head: []string{"partition", "leader", "leader epoch", "replicas", "isr", "offline", "replica lag", "start", "end", "size"},
-		Wide: []string{"leader epoch", "offline", "replica lag"},
+		Wide: []string{"leader epoch", "offline", "replica lag"}, Spill: []string{"start"},
 	}
 	for _, t := range list {
 		for _, p := range t.Partitions {

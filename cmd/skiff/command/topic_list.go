@@ -10,15 +10,16 @@ import (
 func (f *finder) topicList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List topics", Args: noArgs,
-		Long: `List the topics that you may describe. SIZE is the size of one copy; -o wide adds the size of all
-replicas. Sizes need Describe on the cluster; without that right the command leaves them out.`,
+		Long: `List the topics that you may describe. RF is the replication factor. SIZE is the size of one copy;
+-o wide adds the size of all replicas. Sizes need Describe on the cluster; without that right the
+command leaves them out.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, err := f.listTopics(cmd)
 			if err != nil {
 				return err
 			}
 			table := output.Rows{
-				Head: []string{"name", "id", "partitions", "replicas", "under-replicated", "leaderless", "size", "on disk"},
+				Head: []string{"name", "id", "partitions", "rf", "under-replicated", "leaderless", "size", "on disk"},
 				Wide: []string{"id", "on disk"},
 			}
 			for _, s := range list {

@@ -56,7 +56,8 @@ func Print(w io.Writer, f Format, value any, table Rows) error {
 	case YAML:
 		err = printYAML(w, value)
 	case Table:
-		err = table.narrow().write(w, width(w))
+		columns := width(w)
+		err = table.narrow(columns).write(w, columns)
 	case Wide:
 		err = table.write(w, math.MaxInt)
 	}

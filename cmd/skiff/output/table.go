@@ -17,13 +17,15 @@ const Columns = 100
 const (
 	// proseRoomMin is the narrowest column in which wrapped text is still easy to read.
 	proseRoomMin = 45
+	// valueMax is the length up to which a cell with several words counts as one value.
+	valueMax = 12
 	// belowIndent is the indentation of text that stands below its row.
 	belowIndent = 4
 	emptyCell   = "-"
 )
 
 // Rows is a result as a table. No cell is ever cut, because names must be copied. Only the last cell of a row wraps,
-// and only if it has several words. A row of plain values therefore stays on one line, for awk and grep.
+// and only if it is a sentence. A row of plain values therefore stays on one line, for awk and grep.
 type Rows struct {
 	// Head holds the column names. It may be empty.
 	Head []string
@@ -32,6 +34,9 @@ type Rows struct {
 	// Below holds the names in Head that the default table shows below their row, as "name: value", unless the cell is
 	// empty. It suits values that are rare or long. It takes precedence over Wide.
 	Below []string
+	// Spill holds the names in Head that are treated like those in Below, but only if the default table would otherwise be
+	// too wide.
+	Spill []string
 	// Lines are the rows. A row may have fewer cells than Head; its last cell then spans the remaining columns.
 	Lines [][]string
 }
@@ -64,7 +69,13 @@ func (r *Rows) Note(text string) {
 }
 
 // narrow returns the default table: without the wide columns, and with the cells of Below as notes.
-func (r Rows) narrow() Rows {
+func (r Rows) narrow(width int) Rows {
+	if len(r.Spill) > 0 {
+		spill := r.Spill
+		if r.Spill = nil; !r.narrow(width).fits(width) {
+			r.Below = slices.Concat(r.Below, spill)
+		}
+	}
 	if len(r.Wide)+len(r.Below) == 0 {
 		return r
 	}
@@ -97,6 +108,28 @@ func (r Rows) split(row []string) (cells, notes []string) {
 	return cells, notes
 }
 
+// fits reports whether the widest cells of all columns fit side by side. Sentences do not count, because they wrap.
+func (r Rows) fits(width int) bool {
+	widths := make([]int, len(r.Head))
+	for n, row := range append([][]string{r.Head}, r.Lines...) {
+		for i := 0; len(row) == len(r.Head) && i < len(row); i++ {
+			if n == 0 || i < len(row)-1 || !isProse(row[i]) {
+				widths[i] = max(widths[i], length(config.Printable(row[i])))
+			}
+		}
+	}
+	total := -2
+	for _, n := range widths {
+		total += n + 2
+	}
+	return total <= width
+}
+
+// isProse reports whether a cell may wrap. A name may not, nor may a short value such as "1.5 GiB".
+func isProse(text string) bool {
+	return length(text) > valueMax && strings.Contains(strings.TrimLeft(text, " "), " ")
+}
+
 // write prints the table with two spaces between columns. It does not use text/tabwriter, which aligns the rows above
 // and below a short row independently.
 func (r Rows) write(w io.Writer, width int) error {
@@ -126,14 +159,10 @@ func (r Rows) write(w io.Writer, width int) error {
 
 // wrap returns prefix followed by text. It breaks the text between words, and indents the further lines.
 func wrap(prefix, text string, width int) string {
-	if length(prefix)+length(text) <= width {
+	if length(prefix)+length(text) <= width || !isProse(text) {
 		return prefix + text
 	}
 	trimmed := strings.TrimLeft(text, " ")
-	words := splitWords(trimmed)
-	if len(words) == 1 && !strings.Contains(trimmed, " ") {
-		return prefix + text
-	}
 	line := prefix + text[:len(text)-len(trimmed)]
 	indent := length(line)
 	if prefix == "" {
@@ -143,7 +172,7 @@ func wrap(prefix, text string, width int) string {
 	}
 	var lines []string
 	space := ""
-	for i, word := range words {
+	for i, word := range splitWords(trimmed) {
 		movesBelow := i == 0 && indent < length(line)
 		if movesBelow || length(line+space+word) > width {
 			if strings.TrimSpace(line) != "" {

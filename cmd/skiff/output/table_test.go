@@ -36,6 +36,15 @@ func TestRareValuesStandBelowTheirRow(t *testing.T) {
 	expectTable(t, Wide, table, "ID  TROUBLE   STATE\n1   -         up\n2   no route  down\n")
 }
 
+func TestColumnSpillsOnlyIfTheTableIsTooWide(t *testing.T) {
+	table := Rows{Head: []string{"id", "host", "size"}, Spill: []string{"host"}}
+	table.Add(1, "kafka-2.example", "1.5 GiB")
+	t.Setenv("COLUMNS", "28")
+	expectTable(t, Table, table, "ID  HOST             SIZE\n1   kafka-2.example  1.5 GiB\n")
+	t.Setenv("COLUMNS", "27")
+	expectTable(t, Table, table, "ID  SIZE\n1   1.5 GiB\n    host: kafka-2.example\n")
+}
+
 func TestOnlyProseWraps(t *testing.T) {
 	t.Setenv("COLUMNS", "60")
 	const advice = "start the broker, or replace it with `skiff reassign plan --exclude-broker 2 --topic orders` and wait"
@@ -55,7 +64,7 @@ func TestWrappedTextFitsAndKeepsEveryWord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		width := rapid.IntRange(40, 120).Draw(t, "width")
 		prefix := strings.Repeat("p", rapid.IntRange(0, width-2).Draw(t, "prefix")) + "  "
-		words := rapid.SliceOfN(rapid.StringMatching("[a-zé]{1,38}|`[a-z]{1,15} [a-z]{1,15}`"), 2, 40).Draw(t, "words")
+		words := rapid.SliceOfN(rapid.StringMatching("[a-zé]{1,38}|`[a-z]{1,15} [a-z]{1,15}`"), valueMax, 40).Draw(t, "words")
 		text := wrap(prefix, strings.Join(words, " "), width)
 		if !slices.Equal(strings.Fields(text), strings.Fields(prefix+strings.Join(words, " "))) {
 			t.Fatalf("the words have changed:\n%s", text)
