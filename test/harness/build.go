@@ -36,7 +36,7 @@ func Main(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	// Tests look for whole sentences in the output of skiff, so it must not wrap.
-	if err := errors.Join(tooltest.Isolate(), os.Setenv("COLUMNS", "1000")); err != nil {
+	if err := errors.Join(tooltest.Isolate(), os.Setenv("COLUMNS", "100000")); err != nil {
 		fmt.Fprintln(os.Stderr, "harness:", err)
 		return 1
 	}
