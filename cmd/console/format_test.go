@@ -19,7 +19,6 @@ func TestFormats(t *testing.T) {
 		{duration(200 * time.Second), "3m 20s"}, {duration(day + time.Second), "1d"}, {percent(5, 0), "100.00%"},
 		{sentence("run `a <b>` or `c"), "Run <code>a &lt;b&gt;</code> or `c."}, {sentence("orders-3 has no leader"), "orders-3 has no leader."},
 		{shell("a.b-c"), "a.b-c"}, {shell("it's $x"), `'it'\''s $x'`}, {shell("a\xff\n'"), `$'a\xff\x0a\x27'`}, {shell(""), "''"},
-		{commandIn("run `skiff node restart b4`; `skiff doctor`"), "skiff node restart b4"},
 		{encoded, `{"title":"","unit":"","times":null,"series":[{"label":"lag","values":[1,null]}]}`},
 	} {
 		if fmt.Sprint(c[0]) != c[1] {

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -48,9 +47,8 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 		return nil, r.noMoment
 	}
 	m, summary := r.moment, r.moment.Summary()
-	said := m.Verdict()
 	o := &overview{
-		Offset: m.Offset, Time: inspect.TimeText(m.Time.UnixMilli()), Verdict: verdict{toneOf(said.Level), said.Headline, said.Detail, said.Command},
+		Offset: m.Offset, Time: inspect.TimeText(m.Time.UnixMilli()), Verdict: verdictFrom(m.Verdict()),
 		Partitions: summary.Counts, Bars: summary.Partitions > c.squaresMax, Moves: summary.Moves(overviewMoves),
 		Changes: m.Changes(past.Query{Limit: overviewChanges, ChangesMax: 1}).Events,
 	}
@@ -63,7 +61,7 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 			diagnosis = nil // it describes the quorum before an election or an outage
 		}
 	}
-	o.Quorum, o.Brokers = quorumOutlineOf(r.Image, diagnosis), brokersOutlineOf(r.Image, summary)
+	o.Quorum, o.Brokers = quorumOutlineOf(r.Image, diagnosis), c.brokersOutlineOf(r.moment)
 	topics := memo(r, "overview", func() []past.TopicSummary { return inOverviewOrder(summary.Topics) })
 	o.Why = c.whyOf(r, topics)
 	topics, o.Pager = paginate(r, topics, overviewTopics)
@@ -111,16 +109,7 @@ func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus)
 	if o.Verdict.Tone == toneOK {
 		o.Verdict.Tone = toneWarn
 	}
-	o.Verdict.Command = cmp.Or(commandIn(first.Fix), o.Verdict.Command, "skiff doctor")
-}
-
-// commandIn returns the first command that a message has in backticks, or "".
-func commandIn(message string) string {
-	_, rest, _ := strings.Cut(message, "`skiff ")
-	if arguments, _, ok := strings.Cut(rest, "`"); ok {
-		return "skiff " + arguments
-	}
-	return ""
+	o.Verdict.Command = cmp.Or(inspect.CommandIn(first.Fix), o.Verdict.Command, "skiff doctor")
 }
 
 // nodeLine is a quorum node or a broker in a list.
@@ -202,12 +191,13 @@ type brokerLine struct {
 	rack     string
 }
 
-func brokersOutlineOf(img *fsm.Image, summary *past.Summary) brokersOutline {
+func (c *Console) brokersOutlineOf(m *past.Moment) brokersOutline {
+	img, summary := m.Image, m.Summary()
 	o := brokersOutline{Total: img.NumBrokers(), Racks: []rackOutline{}}
 	var troubled, others []brokerLine
 	for b := range img.Brokers() {
 		counts, _ := summary.Broker(b.ID)
-		line := brokerLine{brokerState(b, counts), counts.Leads, counts.Replicas, b.Rack}
+		line := brokerLine{brokerState(c.past.BrokerStanding(m, b.ID), counts), counts.Leads, counts.Replicas, b.Rack}
 		if b.Active() {
 			o.Active++
 		}
@@ -230,20 +220,16 @@ func brokersOutlineOf(img *fsm.Image, summary *past.Summary) brokersOutline {
 	return o
 }
 
-func brokerState(b *fsm.Broker, counts past.BrokerSummary) nodeLine {
+func brokerState(s inspect.Standing, b past.BrokerSummary) nodeLine {
 	switch {
-	case b.HeldFenced():
-		return nodeLine{b.ID, "fenced by an operator", "off"}
-	case b.Fenced:
-		return nodeLine{b.ID, "down", "bad"}
-	case b.InControlledShutdown:
-		return nodeLine{b.ID, "stopping", "warn"}
-	case b.Drained():
-		return nodeLine{b.ID, "drained", "off"}
-	case counts.OutOfSync > 0:
-		return nodeLine{b.ID, fmt.Sprintf("%s out of sync", num(counts.OutOfSync)), "warn"}
+	case s.Level != past.LevelOK:
+		return nodeLine{b.ID, s.Word, string(toneOf(s.Level))}
+	case s.Word != inspect.BrokerActive:
+		return nodeLine{b.ID, s.Word, "off"}
+	case b.OutOfSync > 0:
+		return nodeLine{b.ID, num(b.OutOfSync) + " out of sync", "warn"}
 	}
-	return nodeLine{b.ID, "active", "ok"}
+	return nodeLine{b.ID, s.Word, "ok"}
 }
 
 // brokersOnlyPage is the overview of a console that has no address of the quorum.

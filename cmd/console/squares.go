@@ -10,7 +10,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
-	"github.com/skiffmq/skiff/fsm"
 )
 
 const (
@@ -25,8 +24,8 @@ const (
 // Otherwise a topic keeps its place, so that the eye can follow it through time.
 func inOverviewOrder(byName []past.TopicSummary) []past.TopicSummary {
 	rank := func(t past.TopicSummary) (n int) {
-		if len(byName) > overviewTopics {
-			n = -2 * int(worstHealth(t.Counts))
+		if _, health := t.Worst(); len(byName) > overviewTopics {
+			n = -2 * int(health)
 		}
 		if strings.HasPrefix(t.Name, "__") {
 			n++
@@ -34,29 +33,6 @@ func inOverviewOrder(byName []past.TopicSummary) []past.TopicSummary {
 		return n
 	}
 	return slices.SortedStableFunc(slices.Values(byName), func(a, b past.TopicSummary) int { return rank(a) - rank(b) })
-}
-
-func worstHealth(c past.Counts) past.Health {
-	switch {
-	case c.Leaderless > 0:
-		return past.Leaderless
-	case c.BelowMinISR > 0:
-		return past.BelowMinISR
-	case c.UnderReplicated > 0:
-		return past.UnderReplicated
-	}
-	return past.Healthy
-}
-
-// firstWorst returns the first partition of a topic that has its worst health.
-func firstWorst(t past.TopicSummary) int32 {
-	worst := worstHealth(t.Counts)
-	for n, p := range t.Topic.Partitions() {
-		if past.HealthOf(p, t.MinISR) == worst {
-			return n
-		}
-	}
-	return 0
 }
 
 // healthClass is the class of .cell in console.css for each health.
@@ -88,7 +64,8 @@ func squaresOf(r *request, t past.TopicSummary, bar bool, selected *partitionWhy
 		return row
 	}
 	var out strings.Builder
-	name, stop := template.HTMLEscapeString(t.Name), firstWorst(t) // the Tab key stops once in each topic
+	name := template.HTMLEscapeString(t.Name)
+	stop, _ := t.Worst() // the Tab key stops once in each topic
 	address := template.HTMLEscapeString(r.withLast("why", t.Name+"/"))
 	for n, p := range t.Topic.Partitions() {
 		health, attributes := past.HealthOf(p, t.MinISR), ` tabindex="-1"`
@@ -124,23 +101,22 @@ func (c *Console) whyOf(r *request, topics []past.TopicSummary) *partitionWhy {
 	name, numberText, _ := strings.Cut(r.query.Get("why"), "/")
 	t, ok := r.moment.Summary().Topic(name)
 	if !ok {
-		worst := worstHealth(r.moment.Summary().Counts)
-		i := slices.IndexFunc(topics, func(t past.TopicSummary) bool { return worstHealth(t.Counts) == worst })
-		if i < 0 {
+		if len(topics) == 0 {
 			return nil
 		}
-		t, numberText = topics[i], ""
+		t, numberText = memo(r, "worst topic", func() past.TopicSummary { return slices.MaxFunc(topics, byWorstHealth) }), ""
 	}
 	number, err := strconv.ParseUint(numberText, 10, 31)
 	n := int32(number)
 	if err != nil || n >= t.Topic.NumPartitions() {
-		n = firstWorst(t)
+		n, _ = t.Worst()
 	}
 	p, _ := t.Topic.Partition(n)
 	why := &partitionWhy{Topic: t.Name, Partition: n, Health: past.HealthOf(p, t.MinISR), Causes: r.moment.Why(past.Partition(t.Name, n), overviewCauses)}
 	why.Class = healthClass[why.Health]
 	for _, id := range p.Replicas {
-		line := replicaLine(p, id)
+		role := inspect.RoleOf(p, id)
+		line := nodeLine{id, string(role), roleMarks[role]}
 		if b, ok := r.Image.Broker(id); !ok || b.Fenced {
 			line.State, line.Mark = "down", "bad"
 		}
@@ -153,14 +129,10 @@ func (c *Console) whyOf(r *request, topics []past.TopicSummary) *partitionWhy {
 	return why
 }
 
-func replicaLine(p fsm.Partition, broker int32) nodeLine {
-	switch {
-	case broker == p.Leader:
-		return nodeLine{broker, "leader", "lead"}
-	case slices.Contains(p.ISR, broker):
-		return nodeLine{broker, "in sync", "ok"}
-	case slices.Contains(p.Adding, broker):
-		return nodeLine{broker, "being added", "off"}
-	}
-	return nodeLine{broker, "out of sync", "warn"}
+var roleMarks = map[inspect.Role]string{inspect.RoleLeader: "lead", inspect.RoleInSync: "ok", inspect.RoleOutOfSync: "warn", inspect.RoleJoining: "off"}
+
+func byWorstHealth(a, b past.TopicSummary) int {
+	_, first := a.Worst()
+	_, second := b.Worst()
+	return int(first - second)
 }

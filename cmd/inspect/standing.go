@@ -59,12 +59,12 @@ func (v *View) BrokerStanding(m *past.Moment, id int32) Standing {
 	p := v.problemOf(m, id)
 	switch {
 	case p != nil && s.Level == past.LevelOK:
-		s = Standing{Level: past.LevelWarning, Word: "needs attention", Cause: p.Cause, Detail: sentences(p.Fix), Command: commandIn(p.Fix)}
+		s = Standing{Level: past.LevelWarning, Word: "needs attention", Cause: p.Cause, Detail: sentences(p.Fix), Command: CommandIn(p.Fix)}
 	case p != nil && s.Word == "down":
 		if p.Kind != ProblemNodeDown { // the history has said that already
 			s.Detail = sentences(s.Detail, p.Cause)
 		}
-		s.Detail, s.Command = sentences(s.Detail, strings.Replace(p.Fix, "; "+explainHint(id), "", 1)), commandIn(p.Fix)
+		s.Detail, s.Command = sentences(s.Detail, strings.Replace(p.Fix, "; "+explainHint(id), "", 1)), CommandIn(p.Fix)
 	case s.Word == "down" && m.Live:
 		s.Detail = sentences(s.Detail, "start it, and read its log if it exits")
 	}
@@ -151,7 +151,7 @@ func (v *View) ReplicaStanding(m *past.Moment, p fsm.Partition, id int32) Standi
 	if d := v.currentDiagnosis(m); d != nil {
 		for _, f := range d.faults {
 			if f.Broker == id && (f.Leader == fsm.NoLeader || f.Leader == p.Leader) {
-				return Standing{Level: past.LevelWarning, Word: "cannot catch up", Cause: f.Cause, Detail: sentences(f.Fix), Command: commandIn(f.Fix)}
+				return Standing{Level: past.LevelWarning, Word: "cannot catch up", Cause: f.Cause, Detail: sentences(f.Fix), Command: CommandIn(f.Fix)}
 			}
 		}
 	}
@@ -178,8 +178,8 @@ func nextCommand(m *past.Moment, command, subject string) string {
 
 var quotedCommand = regexp.MustCompile("`(skiff [^`]+)`")
 
-// commandIn returns the first command that a fix names, or "".
-func commandIn(fix string) string {
+// CommandIn returns the first command that a fix names, or "".
+func CommandIn(fix string) string {
 	if match := quotedCommand.FindStringSubmatch(fix); match != nil {
 		return match[1]
 	}

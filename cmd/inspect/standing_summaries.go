@@ -194,7 +194,7 @@ func (v *View) laggingVerdict(m *past.Moment, b past.BrokerSummary) past.Verdict
 	}
 	if d := v.currentDiagnosis(m); d != nil {
 		if i := slices.IndexFunc(d.Problems, func(p *Problem) bool { return slices.Contains(p.Brokers, b.ID) }); i >= 0 {
-			result.Detail, result.Command = sentences(d.Problems[i].Cause, d.Problems[i].Fix), commandIn(d.Problems[i].Fix)
+			result.Detail, result.Command = sentences(d.Problems[i].Cause, d.Problems[i].Fix), CommandIn(d.Problems[i].Fix)
 		}
 	}
 	result.Command = nextCommand(m, result.Command, fmt.Sprint("broker ", b.ID))
@@ -210,7 +210,7 @@ func (s Quorum) Verdict() past.Verdict {
 	if s.ActiveID < 0 {
 		level = past.LevelFailure
 	}
-	return past.Verdict{Level: level, Headline: sentences(p.Cause), Detail: sentences(s.summary(), p.Fix), Command: cmp.Or(commandIn(p.Fix), "skiff quorum status")}
+	return past.Verdict{Level: level, Headline: sentences(p.Cause), Detail: sentences(s.summary(), p.Fix), Command: cmp.Or(CommandIn(p.Fix), "skiff quorum status")}
 }
 
 // TermVerdict says which node was the last to claim the role of active controller. The history has no more than that.

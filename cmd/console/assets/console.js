@@ -255,12 +255,12 @@
   };
 
   addEventListener("keydown", event => {
-    const {target, key} = event;
+    const {target} = event, key = target.id === "moment" && {ArrowDown: "ArrowLeft", ArrowUp: "ArrowRight"}[event.key] || event.key;
     if (event.ctrlKey || event.metaKey || event.altKey) return;
     if (target.closest?.(".search")) return searchKey(event);
     if (key === "Escape" && target.id === "goto") target.blur();
     const typing = target.id !== "moment" && target.matches?.("input, select, textarea");
-    const scrolling = key.startsWith("Arrow") && (event.shiftKey || target.matches?.(".scroll, pre") && target.scrollWidth > target.clientWidth);
+    const scrolling = key?.startsWith("Arrow") && (event.shiftKey || target.matches?.(".scroll, pre") && target.scrollWidth > target.clientWidth);
     if (typing || scrolling || !Object.hasOwn(keys, key)) return;
     event.preventDefault();
     keys[key]();
@@ -341,6 +341,7 @@
     return {
       ...sizeOf(element),
       cursor: {y: false, drag: {x: false}},
+      legend: {markers: {dash: (_, series) => ["solid", "dashed", "dotted"][(series - 1) % 3]}},
       tzDate: seconds => uPlot.tzDate(new Date(1000 * seconds), "Etc/UTC"),
       scales: {y: {range: (_, low, high) => [Math.min(0, low), high > 0 ? high * 1.1 : 1]}},
       axes: [
