@@ -58,7 +58,7 @@ func TestPagesNameTheBrokerThatIsDown(t *testing.T) {
 		s.cluster.Crash(first)
 		down := fmt.Sprintf("because broker %d is down.", first.ID)
 		s.await("/topics/orders/0", "orders-0 is under-replicated, "+down, "2 of its 3 replicas are in sync", fmt.Sprintf("UTC, broker %d ", first.ID),
-			"Start it", fmt.Sprint("skiff explain broker ", first.ID), "out of sync down", fmt.Sprintf("leader %d -> ", first.ID))
+			"Start it", fmt.Sprint("skiff explain broker ", first.ID), "out of sync down", fmt.Sprintf("leader %d → ", first.ID))
 		s.await("/topics/orders", "3 of 3 partitions are under-replicated, "+down)
 		s.await("/topics", "orders 3 under-replicated")
 		s.await("/brokers", fmt.Sprintf("Free disk Broker %d down", first.ID), "3 out of sync")
