@@ -41,6 +41,20 @@ func Printable(text string) string {
 	return b.String()
 }
 
+// PrintableText is like Printable, but keeps newlines and tabs.
+func PrintableText(text string) string {
+	var b strings.Builder
+	for {
+		i := strings.IndexAny(text, "\n\t")
+		if i < 0 {
+			return b.String() + Printable(text)
+		}
+		b.WriteString(Printable(text[:i]))
+		b.WriteByte(text[i])
+		text = text[i+1:]
+	}
+}
+
 func isControl(r rune) bool {
 	return unicode.IsControl(r) || r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 }

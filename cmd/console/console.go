@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/schema"
 )
 
 // Config describes a console.
@@ -24,6 +25,8 @@ type Config struct {
 	Name string
 	// Timeout limits each call to the cluster.
 	Timeout time.Duration
+	// Registry decodes records. It may be nil.
+	Registry *schema.Registry
 }
 
 // Console is an [http.Handler] with all pages. It has no metadata until Run is called.
@@ -38,6 +41,8 @@ type Console struct {
 	mux     *http.ServeMux
 	// transactions is set by the loads of the pages of transactions.
 	transactions transactionPaces
+	// recordReads and downloads limit the requests for records.
+	recordReads, downloads slots
 	// pages are those of the function of the same name.
 	pages []page
 	// templates has a *sync.Pool of *renderer for each template name.
@@ -58,12 +63,14 @@ func New(cfg Config) *Console {
 	}
 	c.traffic = cfg.Cluster.NewTrafficMonitor()
 	c.lag.monitor = cfg.Cluster.GroupMonitor(c.currentImage)
+	c.recordReads, c.downloads = make(slots, recordReadsMax), make(slots, downloadsMax)
 	for _, p := range c.pages {
 		c.mux.Handle("GET "+p.pattern(), c.handler(p))
 	}
 	c.mux.Handle("GET /", c.handler(page{brokersOnly: true, load: (*Console).unknownPage}))
 	c.mux.Handle("GET /assets/", c.assets)
 	c.mux.Handle("GET /favicon.ico", http.RedirectHandler(c.assets.address("icon.svg"), http.StatusFound))
+	c.mux.HandleFunc("GET /topics/{topic}/records/{partition}/{offset}/{part}", c.serveDownload)
 	c.mux.HandleFunc("GET /events", c.serveEvents)
 	return c
 }

@@ -78,6 +78,12 @@ func parseMoment(text string, now time.Time) (moment string, ok bool) {
 // parseClock parses a date, a time of day in UTC, or both. It returns the end of the minute or second, because a
 // person who asks for 14:05 wants to see the change at 14:05:30. Without a date, it is the most recent such time.
 func parseClock(text string, now time.Time) (time.Time, bool) {
+	_, end, ok := parseClockSpan(text, now)
+	return end, ok
+}
+
+// parseClockSpan is like parseClock, and also returns the beginning of the day, minute or second.
+func parseClockSpan(text string, now time.Time) (begin, end time.Time, ok bool) {
 	text = strings.Replace(strings.TrimSpace(strings.TrimSuffix(text, "UTC")), "T", " ", 1)
 	for layout, unit := range map[string]time.Duration{
 		"15:04": time.Minute, time.TimeOnly: time.Second, time.DateOnly: day, "2006-01-02 15:04": time.Minute, time.DateTime: time.Second,
@@ -94,11 +100,11 @@ func parseClock(text string, now time.Time) (time.Time, bool) {
 		if strings.Contains(text, ".") {
 			unit = time.Millisecond
 		}
-		end := t.Add(unit - time.Millisecond)
+		end = t.Add(unit - time.Millisecond)
 		if end.After(now) && !t.After(now) {
 			end = now
 		}
-		return end, true
+		return t, end, true
 	}
-	return time.Time{}, false
+	return begin, end, false
 }

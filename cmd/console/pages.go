@@ -35,6 +35,8 @@ func pages() []page {
 		{path: "/quorum", template: "quorum", nav: "Quorum", load: (*Console).quorumPage},
 
 		// Records.
+		{path: "/topics/{topic}/records", template: "records", nav: "Topics", brokersOnly: true, load: (*Console).recordsPage},
+		{path: "/topics/{topic}/records/{partition}/{offset}", template: "record", nav: "Topics", brokersOnly: true, load: (*Console).recordPage},
 
 		// Groups and transactions.
 		{path: "/groups", template: "groups", nav: "Groups", brokersOnly: true, load: (*Console).groupsPage},

@@ -19,6 +19,8 @@ const (
 	// idleAfter is how long a consumer waits for records before it checks whether any are left. It also limits a fetch,
 	// because a partition that changes its leader must wait for the running fetch from that broker.
 	idleAfter = 250 * time.Millisecond
+	// quietCheckTimeout is short, because no records are written during the check.
+	quietCheckTimeout = 2 * time.Second
 	// fetchBytesMax limits the response of one broker.
 	fetchBytesMax = 8 << 20
 )
@@ -52,6 +54,8 @@ type consumer struct {
 	kafka   *kgo.Client
 	cursors *cursors
 	written int64
+	// warned is set after the warning about a record that cannot be decoded.
+	warned bool
 }
 
 // Consume writes records to a sink. Without Follow it ends at the offsets at which the partitions ended when it
@@ -79,8 +83,14 @@ func Consume(ctx context.Context, topic *records.Topic, sink *Sink, options Cons
 			return err
 		case moved:
 			progress = time.Now()
-		case !c.Follow && time.Since(progress) >= c.Patience:
+		case time.Since(progress) < c.Patience:
+		case !c.Follow:
 			return c.stalled()
+		default:
+			if err := c.checkQuiet(ctx); err != nil {
+				return err
+			}
+			progress = time.Now()
 		}
 	}
 	return nil
@@ -157,14 +167,14 @@ func (c *consumer) step(ctx context.Context) (moved bool, err error) {
 	reached := map[int32]int64{}
 	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 		if err == nil && len(p.Records) > 0 {
-			err = c.write(p, reached)
+			err = c.write(ctx, p, reached)
 		}
 	})
-	if err == nil {
-		err = c.sink.out.Flush()
+	if err := c.sink.out.Flush(); err != nil { // also returns the error of an earlier write
+		return false, exit.Failed("", "write the output: %w", err)
 	}
 	if err != nil {
-		return false, exit.Failed("", "write the output: %w", err)
+		return false, err
 	}
 	failed := c.check(fetches)
 	if failed == nil && len(reached) == 0 && !c.Follow && ctx.Err() == nil {
@@ -178,7 +188,7 @@ func (c *consumer) step(ctx context.Context) (moved bool, err error) {
 }
 
 // write writes the records of a partition, and notes the offset after the last one in reached.
-func (c *consumer) write(p kgo.FetchTopicPartition, reached map[int32]int64) error {
+func (c *consumer) write(ctx context.Context, p kgo.FetchTopicPartition, reached map[int32]int64) error {
 	span := c.cursors.span(p.Partition)
 	next := span.From
 	for _, r := range p.Records {
@@ -192,10 +202,13 @@ func (c *consumer) write(p kgo.FetchTopicPartition, reached map[int32]int64) err
 		if next = r.Offset + 1; r.Attrs.IsControl() || c.Key != nil && (r.Key == nil || !bytes.Equal(r.Key, c.Key)) {
 			continue
 		}
-		if err := c.sink.write(r); err != nil {
+		if err := c.sink.write(ctx, r); err != nil {
 			return err
 		}
-		c.written++
+		if c.written++; c.sink.undecoded != nil && !c.warned {
+			c.warned = true
+			c.Warn(fmt.Sprint("records that cannot be decoded are printed as they are; the first is in ", c.sink.undecoded))
+		}
 	}
 	if next != span.From {
 		reached[p.Partition] = next
@@ -234,6 +247,26 @@ func (c *consumer) skipHidden(ctx context.Context, reached map[int32]int64) erro
 			return err // the consumer has records to fetch; the other partitions get their turn later
 		}
 		reached[s.Partition] = next
+	}
+	return nil
+}
+
+// checkQuiet finds out why a follower gets no records, because franz-go retries silently. An outage is only a warning.
+func (c *consumer) checkQuiet(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, quietCheckTimeout)
+	defer cancel()
+	var partitions []int32
+	for _, s := range c.cursors.unfinished() {
+		if s.Partition < c.topic.Partitions() {
+			partitions = append(partitions, s.Partition)
+		}
+	}
+	_, err := c.topic.Extents(limited, partitions, c.Isolation)
+	if errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return err
+	}
+	if err != nil && ctx.Err() == nil {
+		c.Warn(fmt.Sprint("still waiting for ", err))
 	}
 	return nil
 }

@@ -94,6 +94,7 @@ var layers = []string{
 	"cmd/inspect/past",
 	"cmd/inspect",
 	"cmd/inspect/bundle",
+	"cmd/inspect/schema",
 	"cmd/inspect/records",
 	"cmd/pipe",
 	"cmd/console/login",

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,13 +18,16 @@ import (
 )
 
 const (
-	// fetchBytes is the size of a fetch. A broker exceeds it to return one whole record batch.
-	fetchBytes = 1 << 20
+	// fetchBytesMin and fetchBytesMax limit the size of a fetch. A broker exceeds it to return one whole record batch.
+	fetchBytesMin, fetchBytesMax = 16 << 10, 1 << 20
 	// fetchWaitMs lets a broker that is short of memory wait for some.
 	fetchWaitMs = 500
-	// plainBytesMax limits a decompressed record batch, which a producer can make a thousand times its stored size.
-	plainBytesMax = 16 << 20
+	// BatchBytesMax limits a record batch, both as stored and decompressed. It fits a record of 10 MiB.
+	BatchBytesMax = 12 << 20
 )
+
+// errBatchTooLarge is returned for a record batch above BatchBytesMax.
+var errBatchTooLarge = fmt.Errorf("the record batch has more than %d MiB", BatchBytesMax>>20)
 
 // errNoBatch is returned when a fetch below the end of a partition has no record batch. The log has no gaps (I16), so
 // the cause is a quota, a lack of memory or a new leader, and a retry helps.
@@ -34,6 +39,10 @@ type fetcher struct {
 	topic     *Topic
 	kafka     *kgo.Client
 	isolation Isolation
+	// bytes is the size of a fetch.
+	bytes int32
+	// patience, if positive, limits a fetch with its retries.
+	patience time.Duration
 }
 
 // batches calls visit for each record batch of a span that has visible records, until visit returns false. The first
@@ -70,16 +79,24 @@ func (f fetcher) batches(ctx context.Context, s Span, visit func(recordbatch.Hea
 
 // fetch returns at least one whole record batch at an offset.
 func (f fetcher) fetch(ctx context.Context, partition int32, offset int64) (found kmsg.FetchResponseTopicPartition, _ error) {
+	if f.patience > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, f.patience)
+		defer cancel()
+	}
 	err := f.topic.retry(ctx, func() error {
 		leader := f.topic.leaders[partition]
 		if leader < 0 {
 			return kerr.LeaderNotAvailable
 		}
 		req, part := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-		part.Partition, part.FetchOffset, part.PartitionMaxBytes = partition, offset, fetchBytes
-		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = fetchWaitMs, 1, fetchBytes, int8(f.isolation)
+		part.Partition, part.FetchOffset, part.PartitionMaxBytes = partition, offset, f.bytes
+		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = fetchWaitMs, 1, f.bytes, int8(f.isolation)
 		req.Topics = []kmsg.FetchRequestTopic{{Topic: f.topic.Name, TopicID: f.topic.id, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 		resp, err := req.RequestWith(ctx, f.kafka.Broker(int(leader)))
+		if err != nil && strings.Contains(err.Error(), "invalid large response size") { // franz-go exports no error for it
+			return errBatchTooLarge
+		}
 		if err != nil {
 			return fmt.Errorf("broker %d: %w", leader, err)
 		}
@@ -93,6 +110,18 @@ func (f fetcher) fetch(ctx context.Context, partition int32, offset int64) (foun
 		return nil
 	})
 	return found, err
+}
+
+// iterate calls visit for each record of a batch, under the rules of [recordbatch.Iterate].
+func iterate(batch []byte, visit func(recordbatch.Record) bool) error {
+	if _, err := recordbatch.Validate(batch, recordbatch.Limits{}); errors.Is(err, recordbatch.ErrCorrupt) {
+		return err // its other rules are for producers
+	}
+	err := recordbatch.Iterate(batch, BatchBytesMax, visit)
+	if errors.Is(err, recordbatch.ErrExpansion) {
+		return fmt.Errorf("%w when decompressed", errBatchTooLarge)
+	}
+	return err
 }
 
 // aborts finds the record batches of aborted transactions in a fetch response, as Kafka's CompletedFetch does.
@@ -127,12 +156,17 @@ func (a *aborts) hides(h recordbatch.Header, batch []byte) bool {
 // SkipHidden returns the start of the first record batch that a consumer gets records from in a span. It returns the
 // end of the span if that holds only transaction markers, aborted records and offsets that compaction has removed.
 func (t *Topic) SkipHidden(ctx context.Context, s Span, isolation Isolation) (int64, error) {
-	return fetcher{t, t.Admin.Kafka, isolation}.batches(ctx, s, func(_ recordbatch.Header, batch []byte) bool {
+	f := fetcher{topic: t, kafka: t.Admin.Kafka, isolation: isolation, bytes: fetchBytesMax}
+	next, err := f.batches(ctx, s, func(_ recordbatch.Header, batch []byte) bool {
 		found := false
-		err := recordbatch.Iterate(batch, plainBytesMax, func(r recordbatch.Record) bool {
+		err := iterate(batch, func(r recordbatch.Record) bool {
 			found = r.Offset >= s.From && r.Offset < s.To
 			return !found
 		})
 		return !found && err == nil // the consumer reads, or reports, a batch that cannot be decoded here
 	})
+	if errors.Is(err, errBatchTooLarge) {
+		return next, nil
+	}
+	return next, err
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -105,21 +107,26 @@ func (t *Topic) Locate(ctx context.Context, extents []Span, at Position) (offset
 		}
 	}
 	for _, e := range extents {
-		offset := e.From
-		switch at.Kind {
-		case AtStart:
-		case BeforeEnd:
-			offset = e.To - at.Value
-		case AtOffset:
-			offset = at.Value
-		case AtTime:
-			if offset = byTime[e.Partition]; offset < 0 { // all records are older
-				offset = e.To
-			}
-		}
-		offsets = append(offsets, min(max(offset, e.From), e.To))
+		offsets = append(offsets, at.in(e, byTime[e.Partition]))
 	}
 	return offsets, nil
+}
+
+// in returns the offset of a position in an extent. For a time, it needs the result of ListOffsets.
+func (at Position) in(extent Span, listed int64) int64 {
+	offset := extent.From
+	switch at.Kind {
+	case AtStart:
+	case BeforeEnd:
+		offset = extent.To - at.Value
+	case AtOffset:
+		offset = at.Value
+	case AtTime:
+		if offset = listed; offset < 0 { // all records are older
+			offset = extent.To
+		}
+	}
+	return min(max(offset, extent.From), extent.To)
 }
 
 // CheckOffset returns an error if a position is an offset outside all extents.
@@ -131,8 +138,8 @@ func (t *Topic) CheckOffset(extents []Span, at Position) error {
 	if len(extents) > 1 {
 		others = ", and no other partition has that offset"
 	}
-	return exit.Failed("use start, end or an offset between them; `skiff topic describe NAME` shows the offsets",
-		"offset %d is out of range: %s starts at offset %d and ends at %d%s", at.Value, t.PartitionName(e.Partition), e.From, e.To, others)
+	return as(kerr.OffsetOutOfRange, exit.Failed("use start, end or an offset between them; `skiff topic describe NAME` shows the offsets",
+		"offset %d is out of range: %s starts at offset %d and ends at %d%s", at.Value, t.PartitionName(e.Partition), e.From, e.To, others))
 }
 
 // offsets calls [inspect.Admin.OffsetsAt], and retries while leaders change.

@@ -5,8 +5,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"unicode/utf8"
+
+	"github.com/skiffmq/skiff/cmd/inspect/schema"
 )
 
 // Record is one Kafka record. Its JSON form loses nothing.
@@ -18,6 +19,9 @@ type Record struct {
 	Key         Bytes    `json:"key"`
 	Value       Bytes    `json:"value"`
 	Headers     []Header `json:"headers"`
+	// KeyDecoded and ValueDecoded need a schema registry.
+	KeyDecoded   *schema.Decoded `json:"key_decoded,omitempty"`
+	ValueDecoded *schema.Decoded `json:"value_decoded,omitempty"`
 }
 
 // Header is one header of a record. Several headers can have the same key.
@@ -37,20 +41,7 @@ func (b Bytes) MarshalJSON() ([]byte, error) {
 	if !utf8.Valid(b) {
 		return append(base64.StdEncoding.AppendEncode([]byte(`{"base64":"`), b), `"}`...), nil
 	}
-	out := append(make([]byte, 0, len(b)+len(b)/4+2), '"')
-	for _, c := range b {
-		switch {
-		case c == '"' || c == '\\':
-			out = append(out, '\\', c)
-		case c == '\n':
-			out = append(out, `\n`...)
-		case c < ' ':
-			out = fmt.Appendf(out, `\u%04x`, c)
-		default:
-			out = append(out, c)
-		}
-	}
-	return append(out, '"'), nil
+	return schema.AppendString(nil, b), nil
 }
 
 // UnmarshalJSON implements [json.Unmarshaler].

@@ -40,10 +40,7 @@ func Open(ctx context.Context, admin *inspect.Admin, name string) (*Topic, error
 	}
 	switch _, refused := errors.AsType[*kerr.Error](err); {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		return nil, &exit.Error{
-			Code: exit.CodeFailed, Cause: fmt.Sprintf("topic %s does not exist", name), Err: err,
-			Fix: "`skiff topic list` shows the existing topics, and `skiff topic create NAME` creates one",
-		}
+		return nil, as(err, exit.Failed("`skiff topic list` shows the existing topics, and `skiff topic create NAME` creates one", "topic %s does not exist", name))
 	case refused:
 		return nil, Failure("topic "+name, err)
 	}
@@ -84,7 +81,8 @@ func (t *Topic) Select(named []int32) ([]int32, error) {
 	selected := slices.Compact(slices.Sorted(slices.Values(named)))
 	for _, p := range selected {
 		if p < 0 || p >= t.Partitions() {
-			return nil, exit.Failed(fmt.Sprintf("choose a partition from 0 to %d", t.Partitions()-1), "topic %s has no partition %d", t.Name, p)
+			fix := fmt.Sprintf("choose a partition from 0 to %d", t.Partitions()-1)
+			return nil, as(kerr.UnknownTopicOrPartition, exit.Failed(fix, "topic %s has no partition %d", t.Name, p))
 		}
 	}
 	if len(named) == 0 {
@@ -112,7 +110,7 @@ func (t *Topic) retry(ctx context.Context, attempt func() error) error {
 	var last error
 	for {
 		err := attempt()
-		if refused, ok := errors.AsType[*kerr.Error](err); err == nil || ok && !refused.Retriable {
+		if refused, ok := errors.AsType[*kerr.Error](err); err == nil || ok && !refused.Retriable || errors.Is(err, errBatchTooLarge) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil {
@@ -139,5 +137,11 @@ func Failure(subject string, err error) error {
 	if fix == "" {
 		fix = "`skiff doctor` shows which brokers and partitions are unavailable"
 	}
-	return &exit.Error{Code: exit.CodeFailed, Cause: subject + ": " + advice.KafkaMessage(err, ""), Fix: fix, Err: err}
+	return as(err, exit.Failed(fix, "%s: %s", subject, advice.KafkaMessage(err, "")))
+}
+
+// as makes a failure wrap an error, without changing its text.
+func as(wrapped error, failure *exit.Error) error {
+	failure.Err = wrapped
+	return failure
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -15,6 +16,9 @@ import (
 	"github.com/skiffmq/skiff/cmd/console"
 	"github.com/skiffmq/skiff/internal/exit"
 )
+
+// consoleGCPercent limits the garbage that large records leave. Go's default would double the history in memory too.
+const consoleGCPercent = 50
 
 func consoleCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -38,7 +42,13 @@ logged in. See docs/operate/security.md.`,
 	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
 	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
 	access := addConsoleAccess(cmd.Flags())
+	var registryAddress string
+	registryFlag(cmd, &registryAddress)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		registry, err := openRegistry(registryAddress)
+		if err != nil {
+			return err
+		}
 		f.findQuorum(cmd)
 		cluster, err := f.openCluster()
 		if err != nil {
@@ -55,7 +65,10 @@ logged in. See docs/operate/security.md.`,
 		if err := access.open(ctx, cluster, listener.Addr(), cmd.ErrOrStderr()); err != nil {
 			return err
 		}
-		c := console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout})
+		if os.Getenv("GOGC") == "" {
+			debug.SetGCPercent(consoleGCPercent)
+		}
+		c := console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout, Registry: registry})
 		fmt.Fprintf(cmd.OutOrStdout(), "The console is at %s\n", access.url(listener.Addr()))
 		return c.Serve(ctx, listener, access.Access)
 	}

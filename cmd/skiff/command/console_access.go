@@ -113,6 +113,10 @@ func consolePassword() (fsm.Secret, error) {
 // user's certificate, and every user of the machine can reach its port.
 func localConsole(data string, stderr io.Writer) func(context.Context, net.Listener, localcluster.State) error {
 	return func(ctx context.Context, listener net.Listener, state localcluster.State) error {
+		registry, err := openRegistry("")
+		if err != nil {
+			return err
+		}
 		f := localFinder(data, 10*time.Second)
 		cluster, err := f.openCluster()
 		if err != nil {
@@ -123,6 +127,6 @@ func localConsole(data string, stderr io.Writer) func(context.Context, net.Liste
 		if state.Secure {
 			access.Users.SASL = sasl.ScramSHA512
 		}
-		return console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout}).Serve(ctx, listener, access)
+		return console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout, Registry: registry}).Serve(ctx, listener, access)
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-const consumeHelp = `Print the records of a topic. Without --follow, stop at the current end of each partition.
+const consumeHelp = `Print the records of a topic. Without --follow, stop at the current end of each partition. With it,
+outlast an outage with a warning. Partitions that are added meanwhile are read only with --group.
 
 --from and --until apply to each partition. They take start, end, an offset (1200), a distance
 from the end (-10), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago).
@@ -29,6 +30,9 @@ from the end (-10), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 mi
           lengths, %d timestamp, %h{%k=%v } headers, \n and \t. %v{hex}, %v{base64} and
           %d{go#RFC3339#} change the encoding
 
+With --schema-registry, Avro and Protobuf are printed as JSON. -o json keeps the original bytes, and
+adds key_decoded and value_decoded.
+
 Control characters are escaped on a terminal, and unchanged in a pipe or a file.
 
 Nothing is committed without --group. With it, the command joins the group, continues at the
@@ -37,8 +41,8 @@ a committed offset. Limit a group with -n instead of "| head": a pipe accepts mo
 
 // consumeFlags holds the flags of `skiff topic consume`.
 type consumeFlags struct {
-	options                             pipe.ConsumeOptions
-	format, from, until, key, isolation string
+	options                                       pipe.ConsumeOptions
+	format, from, until, key, isolation, registry string
 }
 
 func (f *finder) topicConsume() *cobra.Command {
@@ -54,7 +58,11 @@ func (f *finder) topicConsume() *cobra.Command {
 			if err := firstError(c.checkCombination(cmd, f.format), c.parse(time.Now())); err != nil {
 				return err
 			}
-			sink, err := pipe.Output{Format: c.format, Terminal: isTerminal(cmd.OutOrStdout())}.Open(cmd.OutOrStdout())
+			registry, err := openRegistry(c.registry)
+			if err != nil {
+				return err
+			}
+			sink, err := pipe.Output{Format: c.format, Terminal: isTerminal(cmd.OutOrStdout()), Registry: registry}.Open(cmd.OutOrStdout())
 			if err != nil {
 				return err
 			}
@@ -80,6 +88,7 @@ func (f *finder) topicConsume() *cobra.Command {
 	flags.StringVar(&c.isolation, "isolation", "read_committed", "`LEVEL` read_committed hides aborted and open transactions, and read_uncommitted shows them")
 	flags.StringVarP(&c.options.Group, "group", "g", "", "join the consumer group `GROUP` and commit offsets")
 	flags.StringVarP(&c.format, "format", "f", pipe.Lines, "`FORMAT` of the output: lines, raw, json or a format string")
+	registryFlag(cmd, &c.registry)
 	patienceFlag(cmd, &c.options.Patience)
 	return cmd
 }

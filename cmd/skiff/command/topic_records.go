@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/signal"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/records"
+	"github.com/skiffmq/skiff/cmd/inspect/schema"
 )
 
 // patienceDefault outlasts the failover of a broker that hangs, which takes a session timeout.
@@ -21,6 +23,19 @@ const patienceDefault = 30 * time.Second
 func patienceFlag(cmd *cobra.Command, patience *time.Duration) {
 	*patience = patienceDefault
 	cmd.Flags().Var((*timeoutFlag)(patience), "timeout", "fail if the cluster makes no progress for this long")
+}
+
+// registryFlag adds --schema-registry. Its default is not the variable, because the help would show the password.
+func registryFlag(cmd *cobra.Command, address *string) {
+	cmd.Flags().StringVar(address, "schema-registry", "", "decode Avro and Protobuf with the schema registry at this `URL` (env SKIFF_SCHEMA_REGISTRY, the better place for https://USER:PASSWORD@HOST)")
+}
+
+// openRegistry returns nil if neither the flag nor the variable is set.
+func openRegistry(address string) (*schema.Registry, error) {
+	if address = cmp.Or(address, os.Getenv("SKIFF_SCHEMA_REGISTRY")); address == "" {
+		return nil, nil
+	}
+	return schema.NewRegistry(address)
 }
 
 // withStream calls do with a topic and a context that the first SIGINT or SIGTERM ends. A second signal kills the

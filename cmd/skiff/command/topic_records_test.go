@@ -178,7 +178,15 @@ func TestConsumeSelectsByOffsetAndTime(t *testing.T) {
 			k.ends("late", "produce orders", exit.CodeOK, "")
 		}()
 		k.prints("consume orders --from end --follow -n 1", "late")
-		time.Sleep(time.Second)
+		go func() {
+			time.Sleep(time.Minute)
+			k.Crash(k.Broker(1))
+		}()
+		ctx, interrupt := context.WithCancel(t.Context())
+		time.AfterFunc(3*time.Minute, interrupt)
+		if code, stderr := k.stream(ctx, nil, io.Discard, "consume", "orders", "--follow"); code != exit.CodeOK || !strings.Contains(stderr, "warning: still waiting for orders-0") {
+			t.Errorf("following a broker that has crashed: exit code %d: %s", code, stderr)
+		}
 	})
 }
 
