@@ -185,8 +185,8 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "A request hit a bug on {{ $labels.instance }}. Please report the stack trace from its log."
-          command: skiff version
+          summary: "A request hit a bug on {{ $labels.instance }}. Please report the stack trace from its log, with a debug bundle."
+          command: skiff debug bundle
       - alert: SkiffUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[1h]) > 0
         for: 0m
