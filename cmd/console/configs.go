@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,9 +18,12 @@ import (
 // configAge is how long the configs of a topic or a broker are reused.
 const configAge = 5 * time.Second
 
+// alwaysShown are the configs that decide how long a topic keeps its records.
+var alwaysShown = []string{"cleanup.policy", "retention.ms", "retention.bytes"}
+
 // configList is the dot of the template "configs".
 type configList struct {
-	// Set holds the keys that are set somewhere, and Defaults the others.
+	// Set holds the keys that are set somewhere or in alwaysShown, and Defaults the others.
 	Set, Defaults []configRow
 	// Err says why only the values in the metadata are there.
 	Err error
@@ -45,7 +49,7 @@ func fetchConfigs(r *request, resource fsm.ConfigResource, down error) func() co
 			list.values = inspect.DynamicConfigs(r.Image, resource)
 		}
 		for _, v := range list.values {
-			if v.Source == kmsg.ConfigSourceDefaultConfig.String() {
+			if v.Source == kmsg.ConfigSourceDefaultConfig.String() && !slices.Contains(alwaysShown, v.Key) {
 				list.Defaults = append(list.Defaults, configRow{v})
 			} else {
 				list.Set = append(list.Set, configRow{v})

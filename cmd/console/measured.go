@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -94,6 +95,12 @@ func (c *Console) currentImage(ctx context.Context) *fsm.Image {
 type traffic struct {
 	inspect.Traffic
 	Chart chart `json:"-"`
+}
+
+// Idle reports whether there are samples, and all are zero.
+func (t traffic) Idle() bool {
+	all := slices.Concat(t.RecordsIn, t.BytesOut, t.ReplicationBytesOut)
+	return len(all) > 0 && !slices.ContainsFunc(all, func(p sample.Point) bool { return p.Value > 0 })
 }
 
 // rate is a series of rates as a table shows it.

@@ -29,9 +29,9 @@ type topicData struct {
 }
 
 type brokerColumn struct {
-	ID   int32
-	Rack string
-	Down bool
+	ID       int32
+	Rack     string
+	Standing inspect.Standing
 }
 
 type partitionRow struct {
@@ -88,8 +88,8 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	numbers, data.Pager = paginate(r, memo(r, "partitions of "+t.Name, func() []int32 { return problemsFirst(t) }), rowsMax)
 	shown := inspect.TopicOf(r.Image, t.Topic, numbers...)
 	shown.CopyMeasures(measured.Value.Value.Topic)
-	data.setMatrix(r.Image, shown)
 	data.Readers = readersOf(c.allGroups(r)(), t.Name)
+	c.setMatrix(r, &data, shown)
 	return &view{Title: t.Name, Data: data}, nil
 }
 
@@ -124,16 +124,16 @@ func problemsFirst(t past.TopicSummary) []int32 {
 	return slices.Concat(byHealth[:]...)
 }
 
-func (d *topicData) setMatrix(img *fsm.Image, shown inspect.Topic) {
+func (c *Console) setMatrix(r *request, d *topicData, shown inspect.Topic) {
 	var ids []int32
 	for _, p := range shown.Partitions {
 		ids = append(ids, p.Replicas...)
 	}
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
-		column := brokerColumn{ID: id, Down: true}
-		if b, ok := img.Broker(id); ok {
-			column.Rack, column.Down = b.Rack, b.Fenced
+		column := brokerColumn{ID: id, Standing: c.past.BrokerStanding(r.moment, id)}
+		if b, ok := r.Image.Broker(id); ok {
+			column.Rack = b.Rack
 		}
 		d.Columns = append(d.Columns, column)
 	}

@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -64,11 +65,37 @@ func (v *View) whyUnhealthy(m *past.Moment, partitions ...fsm.Partition) (why St
 			}
 		}
 	}
-	if len(causes) > causesMax {
-		causes = append(causes[:causesMax-1], fmt.Sprint(len(causes)-causesMax+1, " more brokers have a problem"))
-	}
-	why.Cause = strings.Join(causes, " and ")
+	why.Cause = joinCauses(causes)
 	return why
+}
+
+var brokerCause = regexp.MustCompile(`^broker (\d+) ((?:is|has) .*)`)
+
+// joinCauses returns for example "brokers 1 and 2 are down, and broker 3 is starting".
+func joinCauses(causes []string) string {
+	var states []string
+	brokers := map[string][]string{}
+	for _, cause := range causes {
+		if match := brokerCause.FindStringSubmatch(cause); match != nil {
+			cause, brokers[match[2]] = match[2], append(brokers[match[2]], match[1])
+		}
+		if !slices.Contains(states, cause) {
+			states = append(states, cause)
+		}
+	}
+	for i, state := range states {
+		switch list := brokers[state]; {
+		case len(list) == 1:
+			states[i] = "broker " + list[0] + " " + state
+		case len(list) > 1:
+			first, rest, _ := strings.Cut(state, " ")
+			states[i] = fmt.Sprintf("brokers %s and %s %s %s", strings.Join(list[:len(list)-1], ", "), list[len(list)-1], map[string]string{"is": "are", "has": "have"}[first], rest)
+		}
+	}
+	if len(states) > causesMax {
+		states = append(states[:causesMax-1], "other brokers have problems too")
+	}
+	return strings.Join(states, ", and ")
 }
 
 // weightOf prefers a replica with all records, because only that can bring a leaderless partition back.
