@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
@@ -63,7 +62,7 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 		Measurement: measurementOf("Offsets, lag and sizes", measured),
 	}
 	data.LeaderEpochs = memo(r, data.Name, func() []inspect.LeaderEpoch { return inspect.LeaderEpochs(r.moment, t.Topic, n, leaderEpochsMax) })
-	data.Why = memo(r, data.Name, func() []past.Event { return causesOf(r.moment, t.Name, n) })
+	data.Why = memo(r, data.Name, func() []past.Event { return r.moment.Why(past.Partition(t.Name, n), whyMax) })
 	data.Warnings = data.Measurement.notes()
 	for _, log := range data.Logs {
 		row := replicaRow{ReplicaLog: log, Role: inspect.RoleOf(state, log.Broker), Standing: c.past.ReplicaStanding(r.moment, state, log.Broker)}
@@ -80,17 +79,4 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	}
 	data.Commands = append(data.Commands, command{"Plan to move replicas", "skiff reassign plan --topic " + shell(t.Name)})
 	return &view{Title: data.Name, Data: data}, nil
-}
-
-// causesOf returns the decisions with their effect on this partition, in place of their effect on the cluster.
-func causesOf(m *past.Moment, topic string, n int32) []past.Event {
-	events := m.Why(past.Partition(topic, n), whyMax)
-	for i, e := range events {
-		for _, c := range e.Detail.GetChanges() {
-			if c.GetKind() == "partition" {
-				events[i].Effect = strings.TrimPrefix(c.GetText(), c.GetSubject()+": ")
-			}
-		}
-	}
-	return events
 }
