@@ -53,7 +53,7 @@ func (c *collector) readNodes(ctx context.Context, found members) {
 	}
 	c.run(ctx, nodesAtOnce, parts)
 	for _, node := range expected { // add ignores those that it has
-		c.add(File{Name: node + "status.json"}, nil, errors.New("no admin port of this node has responded"))
+		c.add(File{Name: node + "status.json"}, nil, errors.New("no admin port has responded for it; pass the addresses in admin.listeners with --admin"))
 	}
 }
 
@@ -165,6 +165,9 @@ func (p *adminPort) get(ctx context.Context, path string) ([]byte, error) {
 	}
 	defer response.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(response.Body, fileBytesMax+1))
+	if response.StatusCode == http.StatusNotFound {
+		return nil, errors.New("HTTP 404: this build does not have the page")
+	}
 	if response.StatusCode != http.StatusOK {
 		reason, _, _ := strings.Cut(string(data), "\n")
 		return nil, fmt.Errorf("HTTP %d: %.300s", response.StatusCode, reason)

@@ -58,7 +58,8 @@ work. With only --bootstrap-server, the commands that Kafka's tools also have wo
 				if _, exists := f.Profiles[name]; exists && !overwrite {
 					return exit.Usage("pass --overwrite to replace it", "profile %s already exists", name)
 				}
-				if f.Profiles[name] = p; use {
+				f.Profiles[name] = p
+				if use {
 					f.Current = name
 				}
 				use = f.Current == name
@@ -105,7 +106,8 @@ func profileUse() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := strings.Join(args, "")
 			err := profile.Update(cmd.Context(), profile.Path(), func(f *profile.File) (err error) {
-				if f.Current = name; !none {
+				f.Current = name
+				if !none {
 					_, err = f.Get(name)
 				}
 				return err
