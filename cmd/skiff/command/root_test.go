@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -19,6 +20,9 @@ func TestMain(m *testing.M) {
 	if err := tooltest.Isolate(); err != nil {
 		panic(err)
 	}
+	// The first use of signals starts a goroutine of the runtime. If a command did that in a bubble, the process would crash.
+	_, _, stop := untilSignal(context.Background())
+	stop()
 	m.Run()
 }
 
