@@ -52,7 +52,8 @@ func TestOverviewShowsAFailureWithItsCauseAndThePastWithout(t *testing.T) {
 			}
 		}
 		then := s.await(address, "Everything works.", "3 of 3 active")
-		if strings.Contains(then.Text, "Failure") || !strings.Contains(then.Body, `class="past"`) || !strings.Contains(then.Body, "/topics/orders"+address[1:]) {
+		if strings.Contains(then.Text, "Failure") || !strings.Contains(then.Body, `class="past"`) || !strings.Contains(then.Body, "unchanged until 00:04:") ||
+			!strings.Contains(then.Body, "/topics/orders"+address[1:]) {
 			t.Errorf("the past shows the failure, is not marked, or its links lead to the present: %s", then.Body)
 		}
 		s.await(then.linkOf("later"), "Broker 3 is down.")

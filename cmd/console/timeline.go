@@ -24,6 +24,8 @@ type timeline struct {
 	*past.Moment
 	// Last has the change that led to the moment, if that is known.
 	Last []past.Event
+	// Until is the time of the next change. It explains why a request for 14:05 shows the moment 13:50.
+	Until string
 	// Earlier, Later and Now are addresses of this page. Earlier and Later are empty at the ends.
 	Earlier, Later, Now string
 	// Path and Parameters are the address for the form that goes to a time.
@@ -72,6 +74,9 @@ func timelineOf(r *request) *timeline {
 	}
 	if m.Next >= 0 {
 		t.Later = at(m.Next)
+	}
+	if m.NextTime.Sub(m.Time) >= time.Second {
+		t.Until = clock(m.NextTime)
 	}
 	for _, g := range marks.Gaps {
 		from, to := w.position(g.From.Time), w.position(g.To.Time)
