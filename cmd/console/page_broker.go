@@ -121,5 +121,6 @@ func brokerCommands(b inspect.Broker) []command {
 	return append(list,
 		command{"Wait until it is in sync, after a restart", line("wait")},
 		command{"Plan to move its replicas away", fmt.Sprint("skiff reassign plan --exclude-broker ", b.ID)},
-		command{"Set a config", fmt.Sprintf("skiff config set broker %d KEY=VALUE", b.ID)})
+		command{"Set a config", fmt.Sprintf("skiff config set broker %d KEY=VALUE", b.ID)},
+		command{"See the keys that need a restart, on its machine", "skiff config print brokerd --config FILE"})
 }

@@ -68,7 +68,7 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	configs := fetchConfigs(r, fsm.TopicResource(t.Name), nil)
 	measured := c.measureTopic(r, t.Topic)
 	c.awaitAdvice(r)
-	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return inspect.Examples(t) })
+	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return inspect.WorstPartitions(t) })
 	data := topicData{
 		topicRow: topicRow{TopicSummary: t, Internal: isInternal(t.Name), Replicas: len(first.Replicas) - len(first.Adding), Sizes: measured.Value.Value.sizes},
 		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t, examples)), Offsets: measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),

@@ -17,7 +17,7 @@ import (
 func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) past.Verdict {
 	p, _ := t.Topic.Partition(n)
 	name, health := fmt.Sprintf("%s-%d", t.Name, n), past.HealthOf(p, t.MinISR)
-	inSync := fmt.Sprintf("%d of its %d replicas %s in sync", len(p.ISR), len(p.Replicas), verb(len(p.ISR), "is", "are"))
+	inSync := fmt.Sprintf("%d of its %d replicas %s in sync", len(p.ISR), len(p.Replicas), isOrAre(len(p.ISR)))
 	var state, effect string
 	switch health {
 	case past.Healthy:
@@ -120,15 +120,15 @@ func levelOf(h past.Health) past.Level {
 	return [...]past.Level{past.Healthy: past.LevelOK, past.UnderReplicated: past.LevelWarning, past.BelowMinISR: past.LevelFailure, past.Leaderless: past.LevelFailure}[h]
 }
 
-func verb(n int, one, several string) string {
+func isOrAre(n int) string {
 	if n == 1 {
-		return one
+		return "is"
 	}
-	return several
+	return "are"
 }
 
-// Examples returns a few of a topic's partitions with the worst health: one for each broker that is out of sync.
-func Examples(t past.TopicSummary) (list []fsm.Partition) {
+// WorstPartitions returns a few of a topic's partitions with the worst health: one for each broker that is out of sync.
+func WorstPartitions(t past.TopicSummary) (list []fsm.Partition) {
 	_, worst := t.Worst()
 	if worst == past.Healthy {
 		return nil
@@ -151,7 +151,7 @@ func Examples(t past.TopicSummary) (list []fsm.Partition) {
 	return list
 }
 
-// TopicVerdict describes a topic by its worst partitions. examples is the result of [Examples], which a caller can reuse.
+// TopicVerdict describes a topic by its worst partitions. examples is the result of [WorstPartitions], which a caller can reuse.
 func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary, examples []fsm.Partition) past.Verdict {
 	n, health := t.Worst()
 	var count int
@@ -216,7 +216,7 @@ func (v *View) BrokerVerdict(m *past.Moment, id int32) past.Verdict {
 func (v *View) laggingVerdict(m *past.Moment, b past.BrokerSummary) past.Verdict {
 	result := past.Verdict{
 		Level:    past.LevelWarning,
-		Headline: fmt.Sprintf("Broker %d runs, but %d of its %d replicas %s out of sync.", b.ID, b.OutOfSync, b.Replicas, verb(b.OutOfSync, "is", "are")),
+		Headline: fmt.Sprintf("Broker %d runs, but %d of its %d replicas %s out of sync.", b.ID, b.OutOfSync, b.Replicas, isOrAre(b.OutOfSync)),
 		Detail:   "They rejoin by themselves once they have caught up with their leaders.", Command: fmt.Sprint("skiff broker wait ", b.ID),
 	}
 	if d := v.currentDiagnosis(m); d != nil {
