@@ -2,10 +2,14 @@ package main_test
 
 import (
 	"fmt"
+	"os"
+	"os/exec"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skiffmq/skiff/test/harness"
 )
 
 // groupView is the JSON output of `skiff group describe`.
@@ -55,11 +59,11 @@ func groups(k tool) {
 	for range 10 { // repeated, because the client picks a bootstrap server at random
 		k.runJSON(&described, "group", "describe", "readers", "--bootstrap-server", "127.0.0.1:1,"+k.c.BootstrapServers()[0])
 	}
+	watchEndsOnInterrupt(k)
 	k.fails("1", "NON_EMPTY_GROUP", "group", "reset", "readers", "--to-earliest")
 	k.fails("1", "NON_EMPTY_GROUP", "group", "delete", "readers")
 	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "describe", "missing")
 	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "missing", "--to-earliest")
-	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "raeders", "read", "--to-earliest")
 	client.LeaveGroup()
 	resets(k)
 	k.fails("1", "read-9: UNKNOWN_TOPIC_OR_PARTITION", "group", "reset", "readers", "read-9", "--to-earliest")
@@ -78,6 +82,15 @@ func groups(k tool) {
 	k.runJSON(&gone, "group", "delete", "readers")
 	if k.runJSON(&list, "group", "list"); len(gone) != 1 || len(list) != 0 {
 		k.t.Errorf("deleted %v, left %+v", gone, list)
+	}
+}
+
+func watchEndsOnInterrupt(k tool) {
+	k.t.Helper()
+	watch := harness.StartProcess(k.t, exec.Command(harness.Binary(k.t), "group", "describe", "readers", "--watch", "--bootstrap-server", k.c.BootstrapServers()[0]), "")
+	watch.AwaitLine(k.t, "9 records")
+	if code := watch.Stop(k.t, os.Interrupt); code != 0 {
+		k.t.Errorf("--watch exits with %d on Ctrl-C:\n%s", code, watch.Output())
 	}
 }
 
@@ -100,6 +113,7 @@ func consumerGroup(k tool) {
 			k.t.Errorf("%q: want %q, got %v\n%s", args, want, err, out)
 		}
 	}
+	k.fails("2", "--as-of does not apply to a group", "explain", "group", "modern", "--as-of", "1m")
 	shows("modern consumer Stable", "list")
 	shows("readers state Empty, classic protocol", "describe", "readers", "--members")
 	shows("read 0 1 10 9 ", "describe", "modern")
@@ -147,6 +161,7 @@ func lookingAtGroupsMakesNoTopic(k tool) {
 // resets tries each kind of reset on a group that has committed offset 1 of 10.
 func resets(k tool) {
 	k.t.Helper()
+	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "raeders", "read", "--to-earliest")
 	before := int64(1)
 	for _, c := range []struct {
 		args []string

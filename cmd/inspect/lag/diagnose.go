@@ -189,7 +189,7 @@ func (g *Group) checkStuck() {
 		})
 	}
 	if list := owned[""]; len(list) > 0 {
-		g.Diagnosis.add(g.stuckFinding("the application", list, true))
+		g.Diagnosis.add(g.stuckFinding("the application", list))
 	}
 	stuckMembers := slices.DeleteFunc(slices.Clone(g.Members), func(m Member) bool { return owned[m.ID] == nil })
 	for i, m := range stuckMembers {
@@ -197,8 +197,7 @@ func (g *Group) checkStuck() {
 			g.Diagnosis.add(finding{condition: Stuck, cause: "the same holds for " + count(len(stuckMembers)-i, "more member")})
 			break
 		}
-		reading := g.where(func(o *Offset) bool { return o.Member != nil && *o.Member == m.ID && o.waits() && !g.isStuck(o) })
-		g.Diagnosis.add(g.stuckFinding(m.name(), owned[m.ID], len(reading) > 0))
+		g.Diagnosis.add(g.stuckFinding(m.name(), owned[m.ID]))
 	}
 }
 
@@ -212,14 +211,18 @@ func heldFinding(held []*Offset) finding {
 }
 
 // stuckFinding describes the stuck partitions of one member. If its other partitions move, a record is the likely cause.
-func (g *Group) stuckFinding(who string, list []*Offset, othersMove bool) finding {
-	o := list[0]
+func (g *Group) stuckFinding(who string, list []*Offset) finding {
+	o := slices.MaxFunc(list, func(a, b *Offset) int { return cmp.Compare(a.age(), b.age()) })
+	since := slices.MaxFunc(list, func(a, b *Offset) int { return a.stillSince.Compare(b.stillSince) }).stillSince
+	still := Age(g.Time.Sub(since).Round(time.Second).Seconds())
 	f := finding{
 		condition: Stuck, command: fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1", o.Topic, o.Partition, o.NextOffset()),
-		cause: fmt.Sprintf("%s has not committed %s for at least %s", who, partitionNames(list), Age(o.StillAt(g.Time).Round(time.Second).Seconds())),
+		cause: fmt.Sprintf("%s has committed nothing for at least %s, and records wait in %s", who, still, partitionNames(list)),
+		fix:   "read the consumer's log, and restart it if it hangs",
 	}
-	f.fix = "read the consumer's log, and restart it if it hangs"
-	if othersMove {
+	// Member points into g.Members, so the partitions of one member have the same pointer.
+	if slices.ContainsFunc(g.Offsets, func(other Offset) bool { return other.Member == o.Member && other.committedAt.After(since) }) {
+		f.cause = fmt.Sprintf("%s has not committed %s for at least %s, but has committed other partitions", who, partitionNames(list), still)
 		f.fix = "check whether the consumer has paused the partition or retries a record"
 	}
 	f.fix += "; `" + f.command + "` shows the next record"

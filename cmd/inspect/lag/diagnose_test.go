@@ -73,8 +73,12 @@ func TestFirstFinalDiagnosis(t *testing.T) {
 		problem bool
 		text    string
 	}{
-		"no lag":             {flow{committed: every(5)}, 0, Healthy, false, "0 records"},
-		"old record":         {flow{committed: at(100)}, 10, Stuck, true, "member a on h has not committed orders-0 for at least 10s"},
+		"no lag":     {flow{committed: every(5)}, 0, Healthy, false, "0 records"},
+		"old record": {flow{committed: at(100)}, 10, Stuck, true, "member a on h has committed nothing for at least 10s, and records wait in orders-0"},
+		"one partition": {flow{committed: at(100), change: func(g *Group, s int64) {
+			g.Members[0].Assignment["orders"], g.Members[1].Assignment = []int32{0, 1}, nil
+			g.Offsets[1].Committed, g.Offsets[1].End = &s, &s
+		}}, 10, Stuck, true, "has not committed orders-0 for at least 10s, but has committed other partitions"},
 		"the next record":    {flow{committed: at(100)}, 10, Stuck, true, "skiff topic consume orders --partition 0 --from 100 -n 1"},
 		"just stopped":       {flow{committed: at(880)}, 34, Stuck, true, "growing by 10/s"},
 		"stuck without Read": {flow{committed: at(100), denied: true}, 46, Stuck, true, "member a on h"},

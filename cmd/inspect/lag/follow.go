@@ -134,7 +134,10 @@ func (o *Offset) follow(before Offset, now time.Time) {
 		o.Lag = new(*o.End - *o.Committed)
 	}
 	same := before.Committed != nil && *before.Committed == *o.Committed
-	o.moved = before.moved || before.Topic != "" && !same || o.Lag != nil && *o.Lag <= 0
+	if o.committedAt = before.committedAt; before.Topic != "" && !same {
+		o.committedAt = now
+	}
+	o.moved = before.moved || !o.committedAt.IsZero() || o.Lag != nil && *o.Lag <= 0
 	if o.Behind() == 0 {
 		return
 	}

@@ -177,6 +177,8 @@ type Offset struct {
 
 	// stillSince is the time of the first sample with lag at this committed offset.
 	stillSince time.Time
+	// committedAt is the time of the last sample with a new committed offset.
+	committedAt time.Time
 	// moved reports whether any sample has shown a commit, or no lag.
 	moved bool
 	// consumed reports whether the group is expected to read the partition.

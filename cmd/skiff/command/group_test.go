@@ -108,7 +108,7 @@ func TestExplainGroupNamesTheMember(t *testing.T) {
 			c.shows(c.f.groupList(), "", exit.CodeOK, "billing "+protocol+" Stable 1 2 orders")
 			c.shows(c.f.groupDescribe(), "billing", exit.CodeOK, "orders 0 1 3 2 3h0m first", "orders 1 - 1 - - first", "leaves out orders-1")
 			c.shows(c.f.groupDescribe(), "billing --members", exit.CodeOK, protocol+" 2 orders:0,1")
-			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck", "member first on", "has not committed orders-0", "--partition 0 --from 1")
+			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck", "member first on", "records wait in orders-0", "--partition 0 --from 1")
 
 			c.must(nil, first.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 2}))
 			c.produce("orders", 0, 0)

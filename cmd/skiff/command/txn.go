@@ -111,7 +111,7 @@ transactional ids.`,
 func openTransactionTable(first string, list ...inspect.OpenTransaction) output.Rows {
 	table := output.Rows{
 		Head: []string{first, "start offset", "producer id", "epoch", "last write", "transactional id", "coordinator has"},
-		Wide: []string{"producer id", "epoch", "last write"}, Spill: []string{"transactional id"},
+		Wide: []string{"epoch", "last write"}, Spill: []string{"transactional id"},
 	}
 	for _, t := range list {
 		id, state := "-", "-"
