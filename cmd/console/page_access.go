@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// accessAge is also the time between two denials in a broker's audit log, if the user may not list the quotas.
-	accessAge = 10 * time.Second
+	accessAge = 2 * time.Second
+	// userAge is also the time between two denials in a broker's audit log, if the user may not list the quotas.
+	userAge = 10 * time.Second
 	// aclRows and accessRows are the lengths of a page of ACLs, and of a page of each other list.
 	aclRows, accessRows = 50, 15
 )
@@ -124,7 +125,7 @@ func (c *Console) accessPage(r *request) (*view, error) {
 // fetchAsUser is like fetch, for one value of its type for each user. It keeps a failure as long as a value, because
 // brokers log each denial.
 func fetchAsUser[T any](r *request, load func(context.Context) (T, error)) func() part[T] {
-	await := fetch(r, "user/"+r.User.Name, accessAge, func(ctx context.Context) (p part[T], _ error) {
+	await := fetch(r, "user/"+r.User.Name, userAge, func(ctx context.Context) (p part[T], _ error) {
 		p.Value, p.Err = load(ctx)
 		return p, nil
 	})
@@ -139,7 +140,7 @@ func (c *Console) readOrigins(r *request) part[inspect.Origins] {
 	past := r.Past
 	r.Past = false
 	defer func() { r.Past = past }()
-	return fetch(r, "origins", accessAge/5, func(ctx context.Context) (origins inspect.Origins, err error) {
+	return fetch(r, "origins", accessAge, func(ctx context.Context) (origins inspect.Origins, err error) {
 		if known := c.origins.Load(); known != nil {
 			origins = *known
 		}

@@ -69,11 +69,11 @@ func (c *Cluster) Protection(ctx context.Context, img *fsm.Image) (Protection, e
 	if err != nil {
 		return Protection{}, advice.QuorumError("read the security settings", err)
 	}
-	return protectionOf(img, quorum, reports, time.Now()), nil
+	return protectionOf(sharedListeners(img), quorum, reports, time.Now()), nil
 }
 
-func protectionOf(img *fsm.Image, quorum Quorum, reports []*quorumv1.HealthReport, now time.Time) Protection {
-	p := Protection{Weaknesses: []string{}, Unenforced: []int32{}, Listeners: sharedListeners(img), Certificates: []Certificate{}}
+func protectionOf(listeners []SharedListener, quorum Quorum, reports []*quorumv1.HealthReport, now time.Time) Protection {
+	p := Protection{Weaknesses: []string{}, Unenforced: []int32{}, Listeners: listeners, Certificates: []Certificate{}}
 	var open []int32
 	for _, n := range quorum.Nodes {
 		if status := n.result.Status; status != nil {

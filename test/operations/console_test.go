@@ -4,7 +4,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os/exec"
+	"runtime"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -44,5 +48,43 @@ func TestUpEndsWithTheAddressOfAConsoleThatOutlivesTheNodes(t *testing.T) {
 	c.Kill("b1")
 	awaitPage(t, c.Console(), http.StatusOK, "skiff node restart b1 --data "+c.Dir())
 	c.Kill("c1")
-	awaitPage(t, c.Console(), http.StatusOK, "unreachable")
+	awaitPage(t, c.Console(), http.StatusOK, "The cluster has been unreachable")
+}
+
+func TestOneVariableStartsTheConsoleOfAContainer(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("`skiff container` needs Linux")
+	}
+	t.Parallel()
+	s := newSite(t)
+	const password = "a-password-for-the-console"
+	// The second variable only keeps the test on loopback.
+	s.launchContainer("c1", 101, []string{"controller", "broker"}, "SKIFF_CONSOLE_PASSWORD="+password, "SKIFF_CONSOLE_LISTEN="+s.address("console"))
+	s.awaitLog("c1", "container ready")
+	skiff := func(stdin string, args ...string) {
+		t.Helper()
+		cmd := exec.Command(harness.Binary(t), append(args, "--controllers", s.address("c1"), "--timeout", "50s")...)
+		cmd.Stdin = strings.NewReader(stdin)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("skiff %s: %v\n%s", args, err, out)
+		}
+	}
+	skiff("", "topic", "create", "first")
+	skiff("hello-console\n", "topic", "produce", "first")
+	records := s.address("console") + "/topics/first/records"
+	awaitPage(t, "http://admin:"+password+"@"+records, http.StatusOK, "hello-console")
+	awaitPage(t, "http://"+records, http.StatusUnauthorized, "log in")
+	awaitPage(t, "http://admin:wrong@"+records, http.StatusUnauthorized, "is wrong")
+
+	container := s.machines["c1"].process
+	_, pid, _ := strings.Cut(container.AwaitLine(t, "console started"), "pid=")
+	console, err := strconv.Atoi(strings.TrimSpace(pid))
+	if err != nil || syscall.Kill(console, syscall.SIGKILL) != nil {
+		t.Fatalf("cannot kill the console %q: %v", pid, err)
+	}
+	s.awaitLog("c1", "the console has stopped")
+	skiff("still-there\n", "topic", "produce", "first")
+	if code := container.Stop(t, syscall.SIGTERM); code != 0 || strings.Contains(container.Output(), password) {
+		t.Errorf("exit code %d, log:\n%s", code, container.Output())
+	}
 }

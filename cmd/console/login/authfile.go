@@ -75,9 +75,11 @@ func verifyInFile(path string, own *inspect.Cluster, a attempt) (_ account, list
 	i := slices.IndexFunc(users, func(u authLine) bool { return u.name == a.name })
 	// An unknown name costs a comparison too, so that the time does not reveal which names exist.
 	line := users[max(i, 0)]
-	if wrong := bcrypt.CompareHashAndPassword([]byte(line.hash), []byte(a.password)); i < 0 {
+	wrong := bcrypt.CompareHashAndPassword([]byte(line.hash), []byte(a.password))
+	if i < 0 {
 		return account{}, false, nil
-	} else if wrong != nil {
+	}
+	if wrong != nil {
 		return account{}, true, inspect.ErrWrongPassword
 	}
 	cluster, err := line.cluster(own)
