@@ -102,6 +102,10 @@ suite() {
 		export SKIFF_TEST_CLIENTS
 		verbose 60m "${RUN:-.}" ./test/programs -slow
 		;;
+	long/screenshots) ## replace the screenshots in docs/images, and write one of every page of the console into bin/screenshots (needs chromium)
+		mkdir -p bin/screenshots
+		SKIFF_CI=1 verbose 20m . ./test/console -images "$PWD/docs/images" -screenshots "$PWD/bin/screenshots"
+		;;
 	long/testssl) ## scan every port of the production setup (needs testssl.sh)
 		verbose 20m TestProductionSetup ./test/security -testssl "$(command -v testssl.sh || echo testssl)"
 		;;
@@ -118,7 +122,7 @@ suite() {
 		go test -run '^$' -bench "${RUN:-.}" -benchmem -count 10 -timeout 60m ${PKG:-./...} | tee bin/bench.new
 		[[ ! -e bin/bench.old ]] || go run "golang.org/x/perf/cmd/benchstat@$BENCHSTAT_VERSION" bin/bench.old bin/bench.new
 		;;
-	bench/brokers) ## compare produce, consume and latency with Apache Kafka (ROUNDS=3, DURABLE=1, SHORT=1; needs java and mvn)
+	bench/brokers) ## compare produce, consume and latency with Apache Kafka (ROUNDS=3, DURABLE=1, SHORT=1, CHART=1; needs java and mvn)
 		test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
 		;;
 	bench/transactions) ## compare small transactions with Apache Kafka (ROUNDS=1; needs java and mvn)

@@ -133,6 +133,7 @@ var layers = []string{
 	"test/security",
 	"test/monitoring",
 	"test/programs",
+	"test/console",
 	"test/rules",
 }
 
