@@ -56,7 +56,7 @@ func (r *release) imageConfig() v1.Config {
 		Labels: map[string]string{
 			"org.opencontainers.image.title":       "Skiff",
 			"org.opencontainers.image.description": "Kafka-compatible cluster with its own Raft quorum",
-			"org.opencontainers.image.licenses":    "Apache-2.0 AND GPL-2.0-only AND MPL-2.0",
+			"org.opencontainers.image.licenses":    "Apache-2.0 AND GPL-2.0-only AND MIT AND MPL-2.0",
 			"org.opencontainers.image.version":     r.version,
 			"org.opencontainers.image.created":     r.time.Format(time.RFC3339),
 		},
