@@ -3,10 +3,11 @@
 # replicas. Usage: brokers-vs-kafka.sh [ROUNDS]. Each round starts both clusters on empty disks, one after the other, and
 # the order alternates. It prints every run, then the medians and their ratios.
 #
-# Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about six minutes, or twelve with DURABLE=1.
+# Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about twelve minutes.
 #
 #   DURABLE=1        compare Skiff with flush.messages=1 to Kafka without it. As root, each broker gets its own XFS
 #   TRANSACTIONS=1   compare small transactions with and without a flush of __transaction_state; WARM_SECONDS is 360
+#   CHART=1          replace the chart of docs/operate/performance.md, and the results that it is drawn from
 #   SHORT=1          shorter warm-up and runs: a round takes about half as long
 #   WARM_SECONDS=90  load on Kafka before measuring, so that the JVM compiles its code; Skiff gets a third of it
 #   RUN_SECONDS=5    maximum duration of one run
@@ -20,7 +21,7 @@ cd "$(dirname "$0")/../.."
 rounds=${1:-2} port=${PORT:-29192}
 # Each phase starts new clusters, because a load slows down the next one. Even idle, a topic of 1,000 partitions delays
 # every fetch of Kafka's followers. And large batches leave the page cache full.
-phases=('produce consume latency partitions') table=compare
+phases=('produce consume latency' partitions) table=compare
 if [[ -n ${DURABLE:-} ]]; then phases=('batches-16k producers-48' batches-256k partitions-1k) table=compare-durable; fi
 if [[ -n ${TRANSACTIONS:-} ]]; then phases=('transactions-32 transactions-1') table=compare-transactions WARM_SECONDS=${WARM_SECONDS:-360}; fi
 if [[ -n ${SHORT:-} ]]; then : "${WARM_SECONDS:=45}" "${RUN_SECONDS:=3}" "${RUN_MB:=400}" "${RUNS:=2}"; fi
@@ -157,3 +158,8 @@ for ((round = 0; round < rounds; round++)); do
 done
 "$bin/load" "$table" <"$work/results"
 [[ -z ${DURABLE:-} ]] || cat "$work/disks"
+if [[ -n ${CHART:-} ]]; then
+	"$bin/load" chart <"$work/results" >"$work/chart.svg"
+	cp "$work/chart.svg" docs/images/brokers.svg
+	cp "$work/results" test/bench/load/testdata/brokers.jsonl
+fi

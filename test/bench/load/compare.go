@@ -71,41 +71,64 @@ var transactionComparisons = []comparison{
 	{"transactions-32", "CPU µs each", "kafka", "skiff-flush", ""},
 }
 
-// compare reads the JSON lines of runs, and prints the medians and the ratio of each row. It rejects runs with failed
-// records, because their throughput means nothing.
-func compare(in io.Reader, out io.Writer, rows []comparison) error {
-	runs := map[[2]string][]result{}
+// runs holds results by label and workload.
+type runs map[[2]string][]result
+
+// readRuns reads the JSON lines of runs. It rejects runs with failed records, because their throughput means nothing.
+func readRuns(in io.Reader) (runs, error) {
+	all := runs{}
 	for lines := json.NewDecoder(in); lines.More(); {
 		var f result
 		if err := lines.Decode(&f); err != nil {
-			return fmt.Errorf("read results: %w", err)
+			return nil, fmt.Errorf("read results: %w", err)
 		}
 		if f.Errors > 0 || f.Records == 0 {
-			return fmt.Errorf("invalid %s run on %s: %d records succeeded, %d failed", f.Workload, f.Label, f.Records, f.Errors)
+			return nil, fmt.Errorf("invalid %s run on %s: %d records succeeded, %d failed", f.Workload, f.Label, f.Records, f.Errors)
 		}
 		key := [2]string{f.Label, f.Workload}
-		runs[key] = append(runs[key], f)
+		all[key] = append(all[key], f)
+	}
+	return all, nil
+}
+
+// spread summarises one value of several runs.
+type spread struct{ low, median, high float64 }
+
+// spreads returns the values of the row's base and of what it measures, in that order.
+func (r runs) spreads(c comparison) (both [2]spread, _ error) {
+	for i, label := range []string{c.base, c.of} {
+		var values []float64
+		for _, f := range r[[2]string{label, c.workload}] {
+			values = append(values, units[c.unit](f))
+		}
+		n := len(values)
+		if n == 0 {
+			return both, fmt.Errorf("no %s run has the label %s", c.workload, label)
+		}
+		slices.Sort(values)
+		both[i] = spread{values[0], (values[(n-1)/2] + values[n/2]) / 2, values[n-1]}
+	}
+	return both, nil
+}
+
+// compare reads the JSON lines of runs, and prints the medians and the ratio of each row.
+func compare(in io.Reader, out io.Writer, rows []comparison) error {
+	all, err := readRuns(in)
+	if err != nil {
+		return err
 	}
 	table := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(table, "WORKLOAD\tUNIT\tBASE: MEDIAN (RANGE)\tMEASURED: MEDIAN (RANGE)\tRATIO\tGOAL")
 	for _, c := range rows {
-		fmt.Fprintf(table, "%s\t%s\t", c.workload, c.unit)
-		var medians []float64
-		for _, label := range []string{c.base, c.of} {
-			var values []float64
-			for _, f := range runs[[2]string{label, c.workload}] {
-				values = append(values, units[c.unit](f))
-			}
-			n := len(values)
-			if n == 0 {
-				return fmt.Errorf("no %s run has the label %s", c.workload, label)
-			}
-			slices.Sort(values)
-			median := (values[(n-1)/2] + values[n/2]) / 2
-			medians = append(medians, median)
-			fmt.Fprintf(table, "%s: %.2f (%.2f to %.2f)\t", label, median, values[0], values[n-1])
+		both, err := all.spreads(c)
+		if err != nil {
+			return err
 		}
-		fmt.Fprintf(table, "%.2f\t%s\n", medians[1]/medians[0], c.goal)
+		fmt.Fprintf(table, "%s\t%s\t", c.workload, c.unit)
+		for i, label := range []string{c.base, c.of} {
+			fmt.Fprintf(table, "%s: %.2f (%.2f to %.2f)\t", label, both[i].median, both[i].low, both[i].high)
+		}
+		fmt.Fprintf(table, "%.2f\t%s\n", both[1].median/both[0].median, c.goal)
 	}
 	return table.Flush()
 }

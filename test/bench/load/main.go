@@ -17,6 +17,7 @@
 //	load -data skiff-data produce consume
 //	load -brokers localhost:9092 -pids 4711,4712 -label kafka -warm 90s produce consume
 //	load compare < results.json
+//	load chart < results.json > chart.svg
 //
 // Results are comparable only if the clusters ran on the same machine, one at a time, and the JVM was warmed up.
 // `make bench SUITE=brokers` takes care of that.
@@ -76,6 +77,9 @@ type options struct {
 func run(ctx context.Context, args []string) error {
 	if len(args) == 1 && tables[args[0]] != nil {
 		return compare(os.Stdin, os.Stdout, tables[args[0]])
+	}
+	if slices.Equal(args, []string{"chart"}) {
+		return chart(os.Stdin, os.Stdout)
 	}
 	o, names, err := parse(ctx, args)
 	if err != nil {
