@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
@@ -79,8 +80,8 @@ func (c configRow) Meaning() string {
 	switch isTime, isSize := strings.HasSuffix(c.Key, ".ms"), strings.HasSuffix(c.Key, ".bytes"); {
 	case (isTime || isSize) && (n == -1 || n > math.MaxInt64/int64(time.Millisecond)):
 		return "no limit"
-	case isTime && n >= 1000:
-		return duration(time.Duration(n) * time.Millisecond)
+	case isTime && n >= 1000 && n%1000 == 0:
+		return human.Duration(time.Duration(n) * time.Millisecond)
 	case isSize && n >= 1024:
 		return byteSize(n)
 	}

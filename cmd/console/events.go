@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/internal/sleep"
 )
@@ -49,7 +50,7 @@ func (c *Console) connection() connection {
 	case inspect.ViewUnreachable:
 		return connection{toneBad, "The cluster has been unreachable" + since, stale}
 	case inspect.ViewRefused:
-		return connection{toneBad, "The cluster refuses the console.", asSentence(status.Cause) + " " + asSentence(status.Fix)}
+		return connection{toneBad, "The cluster refuses the console.", human.Sentences(status.Cause, status.Fix)}
 	case inspect.ViewLive:
 	}
 	return connection{Tone: toneOK, Headline: "Connected"}
@@ -66,7 +67,7 @@ func (c *Console) brokerConnection() connection {
 		last = previous
 	}
 	if last != nil && last.err != nil && !errors.Is(last.err, errBusy) {
-		return connection{toneBad, "The cluster is unreachable.", asSentence(last.err.Error())}
+		return connection{toneBad, "The cluster is unreachable.", human.Sentences(last.err.Error())}
 	}
 	return connection{Tone: toneOK, Headline: "Connected"}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/advice"
-	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/cmd/human"
 )
 
 const day = 24 * time.Hour
@@ -18,7 +18,7 @@ const day = 24 * time.Hour
 // formats returns the functions of templates that do not depend on the request.
 func formats() template.FuncMap {
 	return template.FuncMap{
-		"num": num, "bytes": byteSize, "duration": duration, "plural": plural, "percent": percent, "when": when, "ago": ago,
+		"num": num, "bytes": byteSize, "duration": human.Duration, "plural": plural, "percent": percent, "when": when, "ago": ago,
 		"sentence": sentence, "prose": prose, "shell": shell, "dict": dict, "with_query": withQuery, "failure": failureOf,
 		"effect": effect, "words": func(line string) []string { return strings.Split(line, " ") },
 	}
@@ -38,45 +38,13 @@ func integer(number any) int64 {
 }
 
 // num formats a number as 12,345.
-func num(number any) string {
-	text := strconv.FormatInt(integer(number), 10)
-	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
-}
+func num(number any) string { return human.Number(integer(number)) }
+
+// plural formats a count with its noun.
+func plural(count any, noun string) string { return human.Count(integer(count), noun) }
 
 // byteSize formats a number of bytes as 1.5 KiB.
-func byteSize(number any) string { return output.Bytes(integer(number)) }
-
-// duration formats a duration with its two largest units, as 3m 20s.
-func duration(d time.Duration) string {
-	units := []struct {
-		size time.Duration
-		name string
-	}{{day, "d"}, {time.Hour, "h"}, {time.Minute, "m"}, {time.Second, "s"}}
-	for i, u := range units {
-		if d < u.size {
-			continue
-		}
-		if i+1 == len(units) || d%u.size < units[i+1].size {
-			return fmt.Sprintf("%d%s", d/u.size, u.name)
-		}
-		return fmt.Sprintf("%d%s %d%s", d/u.size, u.name, d%u.size/units[i+1].size, units[i+1].name)
-	}
-	if d < time.Millisecond {
-		return "0s"
-	}
-	return fmt.Sprintf("%dms", d.Milliseconds())
-}
-
-// plural formats a count with its noun, which must form its plural with s.
-func plural(count any, noun string) string {
-	if integer(count) != 1 {
-		noun += "s"
-	}
-	return num(count) + " " + noun
-}
+func byteSize(number any) string { return human.Bytes(integer(number)) }
 
 // percent formats a share as a length in SVG, from 0% to 100%.
 func percent(value, total any) string {
@@ -113,7 +81,7 @@ func when(value any) template.HTML {
 	if t.IsZero() {
 		return "unknown"
 	}
-	return template.HTML(`<time datetime="` + t.Format("2006-01-02T15:04:05.000Z") + `">` + clock(t) + ` <small>UTC</small></time>`)
+	return template.HTML(`<time datetime="` + human.Time(t) + `">` + clock(t) + ` <small>UTC</small></time>`)
 }
 
 func ago(value any) string {
@@ -122,11 +90,11 @@ func ago(value any) string {
 	case t.IsZero():
 		return "unknown"
 	case d <= -time.Second:
-		return "in " + duration(-d)
+		return "in " + human.Duration(-d)
 	case d < time.Second:
 		return "just now"
 	default:
-		return duration(d) + " ago"
+		return human.Duration(d) + " ago"
 	}
 }
 
@@ -148,22 +116,7 @@ func prose(text string) template.HTML {
 }
 
 // sentence is like prose, with a capital letter and a full stop.
-func sentence(text string) template.HTML { return prose(asSentence(text)) }
-
-// asSentence adds a full stop. It capitalises only a plain word, because names such as orders-3 are case-sensitive.
-func asSentence(text string) string {
-	if text == "" {
-		return ""
-	}
-	word, _, _ := strings.Cut(text, " ")
-	if word = strings.TrimRight(word, ",:;"); !strings.ContainsFunc(word, func(r rune) bool { return r < 'a' || r > 'z' }) {
-		text = strings.ToUpper(text[:1]) + text[1:]
-	}
-	if !strings.HasSuffix(text, ".") && !strings.HasSuffix(text, "?") {
-		text += "."
-	}
-	return text
-}
+func sentence(text string) template.HTML { return prose(human.Sentences(text)) }
 
 // shell quotes an argument of a command line.
 func shell(argument string) string { return advice.ShellQuote(argument) }

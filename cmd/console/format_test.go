@@ -16,7 +16,7 @@ func TestFormats(t *testing.T) {
 	encoded, _ := chart{Series: []series{{"lag", []float64{1, math.NaN()}}}}.Encoded()
 	for i, c := range [][2]any{
 		{num(-123456), "-123,456"}, {num(new(int64(1000))), "1,000"}, {plural(1, "topic"), "1 topic"},
-		{duration(200 * time.Second), "3m 20s"}, {duration(day + time.Second), "1d"}, {percent(5, 0), "100.00%"},
+		{percent(5, 0), "100.00%"},
 		{sentence("run `a <b>` or `c"), "Run <code>a &lt;b&gt;</code> or `c."}, {sentence("orders-3 has no leader"), "orders-3 has no leader."},
 		{shell("a.b-c"), "a.b-c"}, {shell("it's $x"), `'it'\''s $x'`}, {shell("a\xff\n'"), `$'a\xff\x0a\x27'`}, {shell(""), "''"},
 		{encoded, `{"title":"","unit":"","times":null,"series":[{"label":"lag","values":[1,null]}]}`},
@@ -47,7 +47,7 @@ func TestTypedMoments(t *testing.T) {
 	for typed, want := range map[string]string{
 		"9:05": "2026-03-02T09:05:59.999Z", "14:05:07 UTC": "2026-03-01T14:05:07.999Z", "10:30": "2026-03-02T10:30:20.000Z",
 		"2026-02-27": "2026-02-27T23:59:59.999Z", "2026-02-27T08:00:01.250": "2026-02-27T08:00:01.250Z",
-		"2026-02-27T08:00:00 02:00": "2026-02-27T08:00:00+02:00", "15m ago": "15m", "2d": "48h", "812": "812",
+		"2026-02-27T08:00:00 02:00": "2026-02-27T08:00:00+02:00", "15m ago": "15m", "2d": "2d", "812": "812",
 		"noon": "", "25:00": "", "-5": "",
 	} {
 		if got, ok := parseMoment(typed, now); ok != (want != "") || ok && got != want {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/cmd/inspect/sample"
@@ -77,7 +77,7 @@ func verdictFrom(v past.Verdict) verdict {
 // currentVerdict does not call anything healthy while the console cannot follow the metadata.
 func (c *Console) currentVerdict(r *request, v past.Verdict) verdict {
 	if status := c.past.Status(); !r.Past && status.Cause != "" && v.Level == past.LevelOK {
-		return verdict{toneWarn, "This page may be outdated.", asSentence(status.Cause), "skiff doctor"}
+		return verdict{toneWarn, "This page may be outdated.", human.Sentences(status.Cause), "skiff doctor"}
 	}
 	return verdictFrom(v)
 }
@@ -114,16 +114,12 @@ func (s rate) Now() *float64 {
 	return &s[len(s)-1].Value
 }
 
-// Text formats the newest value. It keeps a digit of a small rate, which would otherwise look idle.
+// Text formats the newest value.
 func (s rate) Text() string {
-	switch now := s.Now(); {
-	case now == nil:
-		return ""
-	case *now > 0 && *now < 10:
-		return strconv.FormatFloat(*now, 'f', 1, 64)
-	default:
-		return num(*now)
+	if now := s.Now(); now != nil {
+		return human.Rate(*now)
 	}
+	return ""
 }
 
 // Spark returns the points of a polyline in a box of 60 by 16, or "" if there is nothing to draw.

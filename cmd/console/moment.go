@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
@@ -62,15 +63,9 @@ func (r *request) patience() (context.Context, context.CancelFunc) {
 // parseMoment converts what a person types to a moment for [inspect.ParseMoment].
 func parseMoment(text string, now time.Time) (moment string, ok bool) {
 	if t, ok := parseClock(text, now); ok {
-		return inspect.TimeText(t.UnixMilli()), true
+		return human.Time(t), true
 	}
-	text = strings.TrimSuffix(text, " ago")
-	if number, found := strings.CutSuffix(text, "d"); found {
-		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
-			text = strconv.FormatUint(days*24, 10) + "h"
-		}
-	}
-	text = strings.ReplaceAll(text, " ", "+") // the + of a zone becomes a space in an address
+	text = strings.ReplaceAll(strings.TrimSuffix(text, " ago"), " ", "+") // the + of a zone becomes a space in an address
 	_, err := inspect.ParseMoment(text, now)
 	return text, err == nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -202,7 +203,7 @@ func userRowsOf(credentials []fsm.ScramCredential, origins inspect.Origins) (row
 func accessVerdict(p inspect.Protection) verdict {
 	var weaknesses []string
 	for _, w := range p.Weaknesses {
-		weaknesses = append(weaknesses, asSentence(w))
+		weaknesses = append(weaknesses, human.Sentences(w))
 	}
 	detail := strings.Join(weaknesses, " ")
 	if i := slices.IndexFunc(p.Certificates, func(c inspect.Certificate) bool { return c.State != inspect.CertificateValid }); i >= 0 {
@@ -211,7 +212,7 @@ func accessVerdict(p inspect.Protection) verdict {
 		if c.State == inspect.CertificateExpired {
 			v.Tone, v.Headline = toneBad, fmt.Sprintf("The certificate of %s %d has expired.", c.Role, c.ID)
 		} else if c.State == inspect.CertificateNotReloaded {
-			v.Headline, v.Command = asSentence(fmt.Sprintf("%s %d cannot load its new certificate", c.Role, c.ID)), "skiff doctor"
+			v.Headline, v.Command = human.Sentences(fmt.Sprintf("%s %d cannot load its new certificate", c.Role, c.ID)), "skiff doctor"
 		}
 		return v
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
@@ -53,7 +54,7 @@ func (c *Console) changesPage(r *request) (*view, error) {
 		return &view{JSON: rows}, nil
 	}
 	for _, lane := range slices.Concat([]past.Lane{"", failuresTab}, past.Lanes) {
-		name := strings.TrimSuffix(asSentence(cmp.Or(string(lane), "all")), ".")
+		name := strings.TrimSuffix(human.Sentences(cmp.Or(string(lane), "all")), ".")
 		data.Tabs = append(data.Tabs, navEntry{name, r.with("lane", lane, "before", ""), string(lane) == data.Lane})
 	}
 	for _, e := range found.Events {

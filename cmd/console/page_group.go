@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
@@ -59,7 +60,7 @@ func age(seconds *float64) string {
 	if seconds == nil {
 		return ""
 	}
-	return lag.Age(*seconds)
+	return human.Seconds(*seconds)
 }
 
 type memberRow struct {
@@ -123,7 +124,7 @@ func groupVerdict(g lag.Group) verdict {
 	d := g.Diagnosis
 	v := verdict{Tone: toneOfGroup(d.Condition, d.Problem), Headline: "The group " + d.Condition.Predicate() + ".", Detail: "Its lag is " + g.LagText() + "."}
 	if len(d.Because) > 0 && d.Condition != lag.Behind {
-		v.Detail = asSentence(d.Because[0])
+		v.Detail = human.Sentences(d.Because[0])
 	}
 	if d.Problem {
 		v.Command = d.Command
@@ -177,5 +178,5 @@ func (p *groupDetails) addMembers(r *request) {
 
 // Rates describes the trend.
 func (p *groupDetails) Rates() string {
-	return fmt.Sprintf("%s/s written, %s/s committed", lag.Rate(p.Trend.Written), lag.Rate(p.Trend.Committed))
+	return fmt.Sprintf("%s/s written, %s/s committed", human.Rate(p.Trend.Written), human.Rate(p.Trend.Committed))
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
@@ -48,7 +49,7 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 	}
 	m, summary := r.moment, r.moment.Summary()
 	o := &overview{
-		Offset: m.Offset, Time: inspect.TimeText(m.Time.UnixMilli()), Verdict: verdictFrom(m.Verdict()),
+		Offset: m.Offset, Time: human.Time(m.Time), Verdict: verdictFrom(m.Verdict()),
 		Partitions: summary.Counts, Bars: summary.Partitions > c.squaresMax, Moves: summary.Moves(overviewMoves),
 		Changes: m.Changes(past.Query{Limit: overviewChanges, ChangesMax: 1}).Events,
 	}
@@ -94,7 +95,7 @@ func (c *Console) diagnosis(r *request) *inspect.Diagnosis {
 func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus) {
 	outage := status.Cause != "" // the metadata is outdated, and may say that everything works
 	if outage {
-		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", asSentence(status.Cause), "skiff doctor"}
+		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", human.Sentences(status.Cause), "skiff doctor"}
 	}
 	if d == nil || d.Stale {
 		return
@@ -104,7 +105,7 @@ func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus)
 	}
 	first := d.Problems[0]
 	if outage || o.Verdict.Tone == toneOK {
-		o.Verdict.Headline, o.Verdict.Detail, o.Findings = asSentence(first.Cause), asSentence(first.Fix), d.Problems[1:]
+		o.Verdict.Headline, o.Verdict.Detail, o.Findings = human.Sentences(first.Cause), human.Sentences(first.Fix), d.Problems[1:]
 	}
 	if o.Verdict.Tone == toneOK {
 		o.Verdict.Tone = toneWarn

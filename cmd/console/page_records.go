@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/records"
 )
 
@@ -64,7 +64,7 @@ func (c *Console) recordsPage(r *request) (*view, error) {
 	}
 	v := &view{Title: "Records of " + data.Topic, Data: data, Still: true}
 	if r.Past {
-		data.Then, v.JSON = inspect.TimeText(r.Time.UnixMilli()), failureOf(errNoPast)
+		data.Then, v.JSON = human.Time(r.Time), failureOf(errNoPast)
 		return v, nil
 	}
 	style, err := c.styleOf(r, listedBodyBytes)
@@ -130,7 +130,7 @@ func (d *recordList) query(cursor string, now time.Time) (records.Query, error) 
 // positionText converts the times that the console accepts to those of the command line.
 func positionText(text string, now time.Time) string {
 	if begin, _, ok := parseClockSpan(text, now); ok {
-		return inspect.TimeText(begin.UnixMilli())
+		return human.Time(begin)
 	}
 	moment, _ := parseMoment(text, now)
 	return moment

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 )
 
@@ -111,12 +112,12 @@ func (b blockage) rowOf(t inspect.Transaction, shown []string) transactionRow {
 
 // openVerdict describes an open transaction. subject names it.
 func openVerdict(subject string, t transactionRow) verdict {
-	v := verdict{Tone: toneOK, Headline: fmt.Sprintf("%s has been open for %s.", subject, duration(t.Age))}
+	v := verdict{Tone: toneOK, Headline: fmt.Sprintf("%s has been open for %s.", subject, human.Duration(t.Age))}
 	v.Detail = fmt.Sprintf("Until it ends, read_committed consumers stop in %s.", plural(len(t.Partitions), "partition"))
 	if t.State != "Ongoing" {
 		v.Detail += " Its outcome is decided, and the coordinator is writing the markers."
 	} else if left := t.Timeout() - t.Age; left > 0 {
-		v.Detail += fmt.Sprintf(" The coordinator aborts it in %s.", duration(left))
+		v.Detail += fmt.Sprintf(" The coordinator aborts it in %s.", human.Duration(left))
 	}
 	if t.Long() {
 		v.Tone = toneWarn
@@ -174,7 +175,7 @@ func (p *transactionList) verdictOf(s inspect.TransactionSurvey) verdict {
 	}
 	oldest := p.rowOf(s.Open[0], nil)
 	if !oldest.Long() {
-		return verdict{Tone: toneOK, Headline: "No transaction has been open for long.", Detail: fmt.Sprintf("The oldest of %s is %s old.", plural(len(s.Open), "open transaction"), duration(oldest.Age))}
+		return verdict{Tone: toneOK, Headline: "No transaction has been open for long.", Detail: fmt.Sprintf("The oldest of %s is %s old.", plural(len(s.Open), "open transaction"), human.Duration(oldest.Age))}
 	}
 	v := openVerdict("The transaction of "+oldest.TransactionalID, oldest)
 	v.Command = "skiff txn describe " + shell(oldest.TransactionalID)

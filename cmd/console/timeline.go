@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
 
@@ -80,7 +81,7 @@ func timelineOf(r *request) *timeline {
 	}
 	for _, g := range marks.Gaps {
 		from, to := w.position(g.From.Time), w.position(g.To.Time)
-		t.Gaps = append(t.Gaps, timelineGap{from, max(0, to-from), g.Kind == past.GapLineage, asSentence(g.Reason)})
+		t.Gaps = append(t.Gaps, timelineGap{from, max(0, to-from), g.Kind == past.GapLineage, human.Sentences(g.Reason)})
 	}
 	return t
 }

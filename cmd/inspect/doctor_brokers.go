@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -150,7 +151,7 @@ func (b *probedBroker) metadataProblem() *Problem {
 		return newProblem(ProblemNotReady, "read its log; if its build is older than the cluster's level, upgrade it", "%s cannot use the metadata: %s", b.name(), cause)
 	}
 	if b.metadataLag > metadataLagMax {
-		return newProblem(ProblemNotReady, "check the disk of its metadata log, and read its log", "%s has had outdated metadata for %s", b.name(), seconds(b.metadataLag))
+		return newProblem(ProblemNotReady, "check the disk of its metadata log, and read its log", "%s has had outdated metadata for %s", b.name(), human.Duration(b.metadataLag))
 	}
 	return nil
 }
@@ -191,8 +192,5 @@ func (b *probedBroker) notes(now time.Time) []string {
 	}
 	return notes
 }
-
-// seconds rounds a duration for a message.
-func seconds(d time.Duration) time.Duration { return d.Round(time.Second) }
 
 func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -18,7 +19,7 @@ const nearlyFullShare = 16
 func (b *probedBroker) brokenDirectory() *Problem {
 	when := ""
 	if b.current() == nil || b.health.GetExitError() != "" {
-		when = fmt.Sprintf("; that was its last report, %s ago", seconds(b.healthAge))
+		when = fmt.Sprintf("; that was its last report, %s ago", human.Duration(b.healthAge))
 	}
 	for _, d := range b.health.GetDirectories() {
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
@@ -100,10 +101,10 @@ func isNearlyFull(d *quorumv1.DirectoryHealth) bool {
 }
 
 func diskUsage(d *quorumv1.DirectoryHealth) string {
-	text := fmt.Sprintf("%s of %s are free, and writes need more than %s", byteSize(d.GetFreeBytes()), byteSize(d.GetTotalBytes()), byteSize(d.GetReserveBytes()))
+	text := fmt.Sprintf("%s of %s are free, and writes need more than %s", human.Bytes(d.GetFreeBytes()), human.Bytes(d.GetTotalBytes()), human.Bytes(d.GetReserveBytes()))
 	var topics []string
 	for _, t := range d.GetLargestTopics() {
-		topics = append(topics, fmt.Sprintf("%s (%s)", t.GetTopic(), byteSize(t.GetSizeBytes())))
+		topics = append(topics, fmt.Sprintf("%s (%s)", t.GetTopic(), human.Bytes(t.GetSizeBytes())))
 	}
 	if len(topics) == 0 {
 		return text
@@ -129,13 +130,4 @@ func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) string {
 		return fmt.Sprintf("enlarge the disk, or delete a topic; retention.ms does not apply to %s, because its cleanup.policy lacks delete", topic)
 	}
 	return fmt.Sprintf("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`", topic)
-}
-
-// byteSize formats a size with a binary unit, such as "1.5 GiB".
-func byteSize(bytes int64) string {
-	size, unit := float64(max(bytes, 0))/1024, 0
-	for ; size >= 1024 && unit < 3; unit++ {
-		size /= 1024
-	}
-	return fmt.Sprintf("%.1f %ciB", size, "KMGT"[unit])
 }

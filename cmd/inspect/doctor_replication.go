@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -53,7 +54,7 @@ func (s *brokerSurvey) links(known []*Problem) (list []*Problem) {
 
 // fetchProblem describes why the broker cannot copy from one leader.
 func (b *probedBroker) fetchProblem(f *quorumv1.FetchFailure) *Problem {
-	leader, age := fmt.Sprint("broker ", f.GetLeaderId()), seconds(milliseconds(f.GetDurationMs()))
+	leader, age := fmt.Sprint("broker ", f.GetLeaderId()), human.Duration(milliseconds(f.GetDurationMs()))
 	detail := fmt.Sprintf("%s (for %s)", cmp.Or(f.GetError(), "timed out"), age)
 	fix := fmt.Sprintf("check DNS and the firewall from %s to %s, and the log of %s", b.name(), f.GetAddress(), leader)
 	if p := certificateProblem(b.name(), leader, f.GetFailure(), fmt.Sprintf("%s cannot connect to %s: %s", b.name(), f.GetAddress(), detail)); p != nil {
@@ -173,7 +174,7 @@ func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Problem {
 		return newProblem(ProblemReplication, "wait if it has just started; otherwise read its log", "%s, and the broker has sent no health report", cause)
 	case milliseconds(b.health.GetOutOfSyncMs()) >= outOfSyncMax:
 		return newProblem(ProblemReplication, "wait if it is copying much data; otherwise check its load and the replication throttles; `skiff broker list` shows the progress",
-			"%s: its fetches succeed, but it has not caught up for %s", cause, seconds(milliseconds(b.health.GetOutOfSyncMs())))
+			"%s: its fetches succeed, but it has not caught up for %s", cause, human.Duration(milliseconds(b.health.GetOutOfSyncMs())))
 	}
 	return nil
 }
@@ -187,7 +188,7 @@ func (s *brokerSurvey) stalledMove(id int32, set partitionTally) *Problem {
 		return newProblem(ProblemReassignment, fmt.Sprintf("see `skiff explain broker %d`", id)+cancel, "%s: that broker is not active", cause)
 	case milliseconds(b.current().GetMoveStalledMs()) >= moveStallMax:
 		return newProblem(ProblemReassignment, "check that the replication throttles exceed the rate of the producers"+cancel,
-			"%s: no new replica has come closer to its leader for %s", cause, seconds(milliseconds(b.health.GetMoveStalledMs())))
+			"%s: no new replica has come closer to its leader for %s", cause, human.Duration(milliseconds(b.health.GetMoveStalledMs())))
 	}
 	return nil
 }

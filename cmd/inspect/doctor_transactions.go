@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -91,7 +92,7 @@ func overdueProblem(t *quorumv1.OldTransaction) *Problem {
 	return newProblem(ProblemTransaction,
 		fmt.Sprintf("run `skiff txn hanging %s`; if it finds nothing, the coordinator cannot write the marker, and its log has the reason", t.GetTopic()),
 		"a transaction of producer %d has been open in %s-%d for %s, longer than transaction.max.timeout.ms; read_committed consumers stop at offset %d",
-		t.GetProducerId(), t.GetTopic(), t.GetPartitionId(), seconds(milliseconds(t.GetAgeMs())), t.GetFirstOffset())
+		t.GetProducerId(), t.GetTopic(), t.GetPartitionId(), human.Duration(milliseconds(t.GetAgeMs())), t.GetFirstOffset())
 }
 
 func blockedIDProblem(broker string, h *quorumv1.BrokerHealth) *Problem {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -18,14 +19,8 @@ func ParseMoment(text string, now time.Time) (*quorumv1.AsOf, error) {
 	if offset, err := strconv.ParseInt(text, 10, 64); err == nil && offset >= 0 {
 		return &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}, nil
 	}
-	at := func(t time.Time) *quorumv1.AsOf {
-		return &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: t.UnixMilli()}}
-	}
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		return at(now.Add(-d)), nil
-	}
-	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
-		return at(t), nil
+	if t, ok := human.ParseTime(text, now); ok {
+		return &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: t.UnixMilli()}}, nil
 	}
 	return nil, exit.Usage("use a metadata offset (8123), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "%q is not a metadata offset, a time or a duration", text)
 }
@@ -41,7 +36,7 @@ func TimeText(ms int64) string {
 	if ms == 0 {
 		return "the beginning"
 	}
-	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
+	return human.Time(time.UnixMilli(ms))
 }
 
 // maxClockSkew is how far --as-of may be in the future. Times copied from `skiff history` come from the controller's

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -59,14 +60,14 @@ func (v *View) BrokerStanding(m *past.Moment, id int32) Standing {
 	p := v.problemOf(m, id)
 	switch {
 	case p != nil && s.Level == past.LevelOK:
-		s = Standing{Level: past.LevelWarning, Word: "needs attention", Cause: p.Cause, Detail: sentences(p.Fix), Command: CommandIn(p.Fix)}
+		s = Standing{Level: past.LevelWarning, Word: "needs attention", Cause: p.Cause, Detail: human.Sentences(p.Fix), Command: CommandIn(p.Fix)}
 	case p != nil && s.Word == "down":
 		if p.Kind != ProblemNodeDown { // the history has said that already
-			s.Detail = sentences(s.Detail, p.Cause)
+			s.Detail = human.Sentences(s.Detail, p.Cause)
 		}
-		s.Detail, s.Command = sentences(s.Detail, strings.Replace(p.Fix, "; "+explainHint(id), "", 1)), CommandIn(p.Fix)
+		s.Detail, s.Command = human.Sentences(s.Detail, strings.Replace(p.Fix, "; "+explainHint(id), "", 1)), CommandIn(p.Fix)
 	case s.Word == "down" && m.Live:
-		s.Detail = sentences(s.Detail, "start it, and read its log if it exits")
+		s.Detail = human.Sentences(s.Detail, "start it, and read its log if it exits")
 	}
 	if s.Level != past.LevelOK {
 		s.Command = nextCommand(m, s.Command, fmt.Sprint("broker ", id))
@@ -151,7 +152,7 @@ func (v *View) ReplicaStanding(m *past.Moment, p fsm.Partition, id int32) Standi
 	if d := v.currentDiagnosis(m); d != nil {
 		for _, f := range d.faults {
 			if f.Broker == id && (f.Leader == fsm.NoLeader || f.Leader == p.Leader) {
-				return Standing{Level: past.LevelWarning, Word: "cannot catch up", Cause: f.Cause, Detail: sentences(f.Fix), Command: CommandIn(f.Fix)}
+				return Standing{Level: past.LevelWarning, Word: "cannot catch up", Cause: f.Cause, Detail: human.Sentences(f.Fix), Command: CommandIn(f.Fix)}
 			}
 		}
 	}
@@ -184,20 +185,4 @@ func CommandIn(fix string) string {
 		return match[1]
 	}
 	return ""
-}
-
-var plainWord = regexp.MustCompile(`^[a-z]+[ ,]`)
-
-// sentences joins the messages that are not empty. It capitalises only plain words, because names are case-sensitive.
-func sentences(messages ...string) string {
-	var list []string
-	for _, text := range messages {
-		if plainWord.MatchString(text) {
-			text = strings.ToUpper(text[:1]) + text[1:]
-		}
-		if text != "" {
-			list = append(list, strings.TrimSuffix(text, ".")+".")
-		}
-	}
-	return strings.Join(list, " ")
 }

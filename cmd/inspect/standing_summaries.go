@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -37,7 +38,7 @@ func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) pa
 	}
 	why := v.whyUnhealthy(m, p)
 	return past.Verdict{
-		Level: levelOf(health), Headline: name + " " + state + because(why), Detail: sentences(effect, why.Detail), Command: nextCommand(m, why.Command, name),
+		Level: levelOf(health), Headline: name + " " + state + because(why), Detail: human.Sentences(effect, why.Detail), Command: nextCommand(m, why.Command, name),
 	}
 }
 
@@ -89,7 +90,7 @@ func joinCauses(causes []string) string {
 			states[i] = "broker " + list[0] + " " + state
 		case len(list) > 1:
 			first, rest, _ := strings.Cut(state, " ")
-			states[i] = fmt.Sprintf("brokers %s and %s %s %s", strings.Join(list[:len(list)-1], ", "), list[len(list)-1], map[string]string{"is": "are", "has": "have"}[first], rest)
+			states[i] = fmt.Sprintf("brokers %s %s %s", human.List(list), map[string]string{"is": "are", "has": "have"}[first], rest)
 		}
 	}
 	if len(states) > causesMax {
@@ -172,7 +173,7 @@ func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary, examples []fsm.
 	why := v.whyUnhealthy(m, examples...)
 	return past.Verdict{
 		Level: levelOf(health), Headline: fmt.Sprintf("%d of %d partitions %s%s", count, t.Partitions, state, because(why)),
-		Detail: sentences(effect, why.Detail), Command: nextCommand(m, why.Command, fmt.Sprintf("%s-%d", t.Name, n)),
+		Detail: human.Sentences(effect, why.Detail), Command: nextCommand(m, why.Command, fmt.Sprintf("%s-%d", t.Name, n)),
 	}
 }
 
@@ -184,7 +185,7 @@ func (v *View) ClusterVerdict(m *past.Moment) past.Verdict {
 		switch {
 		case s.Level == past.LevelOK || !m.Image.Confirmed():
 		case all.Level == past.LevelOK:
-			return past.Verdict{Level: s.Level, Headline: sentences(s.Cause), Detail: s.Detail, Command: s.Command}
+			return past.Verdict{Level: s.Level, Headline: human.Sentences(s.Cause), Detail: s.Detail, Command: s.Command}
 		case b.Fenced:
 			all.Command = s.Command
 			return all
@@ -199,7 +200,7 @@ func (v *View) BrokerVerdict(m *past.Moment, id int32) past.Verdict {
 	counts, _ := m.Summary().Broker(id)
 	switch {
 	case s.Level != past.LevelOK:
-		return past.Verdict{Level: s.Level, Headline: sentences(s.Cause), Detail: s.Detail, Command: s.Command}
+		return past.Verdict{Level: s.Level, Headline: human.Sentences(s.Cause), Detail: s.Detail, Command: s.Command}
 	case counts.OutOfSync > 0:
 		return v.laggingVerdict(m, counts)
 	case s.Word != BrokerActive:
@@ -221,7 +222,7 @@ func (v *View) laggingVerdict(m *past.Moment, b past.BrokerSummary) past.Verdict
 	}
 	if d := v.currentDiagnosis(m); d != nil {
 		if i := slices.IndexFunc(d.Problems, func(p *Problem) bool { return slices.Contains(p.Brokers, b.ID) }); i >= 0 {
-			result.Detail, result.Command = sentences(d.Problems[i].Cause, d.Problems[i].Fix), CommandIn(d.Problems[i].Fix)
+			result.Detail, result.Command = human.Sentences(d.Problems[i].Cause, d.Problems[i].Fix), CommandIn(d.Problems[i].Fix)
 		}
 	}
 	result.Command = nextCommand(m, result.Command, fmt.Sprint("broker ", b.ID))
@@ -231,13 +232,13 @@ func (v *View) laggingVerdict(m *past.Moment, b past.BrokerSummary) past.Verdict
 // Verdict describes the quorum by its first problem.
 func (s Quorum) Verdict() past.Verdict {
 	if len(s.Problems) == 0 {
-		return past.Verdict{Level: past.LevelOK, Headline: "The quorum is healthy.", Detail: sentences(s.summary())}
+		return past.Verdict{Level: past.LevelOK, Headline: "The quorum is healthy.", Detail: human.Sentences(s.summary())}
 	}
 	p, level := s.Problems[0], past.LevelWarning
 	if s.ActiveID < 0 {
 		level = past.LevelFailure
 	}
-	return past.Verdict{Level: level, Headline: sentences(p.Cause), Detail: sentences(s.summary(), p.Fix), Command: cmp.Or(CommandIn(p.Fix), "skiff quorum status")}
+	return past.Verdict{Level: level, Headline: human.Sentences(p.Cause), Detail: human.Sentences(s.summary(), p.Fix), Command: cmp.Or(CommandIn(p.Fix), "skiff quorum status")}
 }
 
 // TermVerdict says which node was the last to claim the role of active controller. The history has no more than that.

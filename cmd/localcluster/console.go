@@ -6,6 +6,7 @@ import (
 	"net"
 	"strconv"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/freeport"
 	"github.com/skiffmq/skiff/internal/pki"
@@ -52,7 +53,7 @@ func (c *cluster) startConsole(ctx context.Context, listener net.Listener) (stop
 	go func() {
 		defer close(done)
 		if err := c.options.Console(ctx, listener, c.state); err != nil {
-			c.report("the console has stopped: %v; start another with `skiff console --data %s`", err, shellQuote(c.where.dir))
+			c.report("the console has stopped: %v; start another with `skiff console --data %s`", err, advice.ShellQuote(c.where.dir))
 		}
 	}()
 	return func() {

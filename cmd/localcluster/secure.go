@@ -9,12 +9,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
 )
@@ -107,18 +107,9 @@ func (s Secrets) properties(n Spec) []string {
 
 // printUsage prints commands that connect to a broker.
 func (s Secrets) printUsage(w io.Writer, broker Spec) {
-	fmt.Fprintf(w, "\nTLS, SASL and ACLs are on. To connect as the super user admin:\n  kcat -F %s -b %s -L\n", shellQuote(s.KcatConfig()), broker.Address())
-	fmt.Fprintf(w, "  kafka-topics.sh --command-config %s --bootstrap-server %s --list\n", shellQuote(s.PasswordConfig()), broker.Address())
-	fmt.Fprintf(w, "  skiff topic list --data %s\nClients with a certificate use %s.\n", shellQuote(string(s)), broker.TLSAddress())
-}
-
-var shellWord = regexp.MustCompile(`^[\w/.-]+$`)
-
-func shellQuote(text string) string {
-	if shellWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	fmt.Fprintf(w, "\nTLS, SASL and ACLs are on. To connect as the super user admin:\n  kcat -F %s -b %s -L\n", advice.ShellQuote(s.KcatConfig()), broker.Address())
+	fmt.Fprintf(w, "  kafka-topics.sh --command-config %s --bootstrap-server %s --list\n", advice.ShellQuote(s.PasswordConfig()), broker.Address())
+	fmt.Fprintf(w, "  skiff topic list --data %s\nClients with a certificate use %s.\n", advice.ShellQuote(string(s)), broker.TLSAddress())
 }
 
 func (s Spec) holder() pki.Holder {

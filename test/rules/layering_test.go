@@ -88,6 +88,7 @@ var layers = []string{
 	"cmd/config",
 	"cmd/config/configtest",
 	"cmd/advice",
+	"cmd/human",
 	"cmd/inspect/sample",
 	"cmd/inspect/explain",
 	"cmd/inspect/lag",

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -95,7 +96,7 @@ func Reason(e *quorumv1.HistoryEvent) string {
 	return "of a request " + c.GetRequestKind()
 }
 
-func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
+func formatTime(ms int64) string { return human.Time(time.UnixMilli(ms)) }
 
 // story formats the changes that affect one subject.
 func story(events []*quorumv1.HistoryEvent, kind, subject string) []string {

@@ -7,12 +7,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
 )
 
 // lateAfter is the wait of a record that makes a group stuck or slow. It is longer than the commit interval of Kafka
 // Streams, 30 s. It is also the default session timeout, so a member that has crashed is gone by then.
 const lateAfter = 45 * time.Second
+
+// stuckMembersMax is the number of stuck members that get a finding of their own.
+const stuckMembersMax = 3
 
 // Condition is the result of a diagnosis in a word or two.
 type Condition string
@@ -150,7 +154,7 @@ func (g *Group) checkEmpty() {
 	}
 	g.Diagnosis.Provisional = g.ProtocolType == "" && g.Trend == nil
 	g.Diagnosis.add(finding{
-		condition: WithoutMembers, cause: "no consumer is running, and the lag is " + count(*g.Lag, "record"),
+		condition: WithoutMembers, cause: "no consumer is running, and the lag is " + human.Count(*g.Lag, "record"),
 		fix: "start the group's consumers; if the group is no longer used, run `" + g.Command("group delete", "") + "`",
 	})
 }
@@ -193,8 +197,8 @@ func (g *Group) checkStuck() {
 	}
 	stuckMembers := slices.DeleteFunc(slices.Clone(g.Members), func(m Member) bool { return owned[m.ID] == nil })
 	for i, m := range stuckMembers {
-		if i == namesMax {
-			g.Diagnosis.add(finding{condition: Stuck, cause: "the same holds for " + count(len(stuckMembers)-i, "more member")})
+		if i == stuckMembersMax {
+			g.Diagnosis.add(finding{condition: Stuck, cause: "the same holds for " + human.Count(len(stuckMembers)-i, "more member")})
 			break
 		}
 		g.Diagnosis.add(g.stuckFinding(m.name(), owned[m.ID]))
@@ -214,7 +218,7 @@ func heldFinding(held []*Offset) finding {
 func (g *Group) stuckFinding(who string, list []*Offset) finding {
 	o := slices.MaxFunc(list, func(a, b *Offset) int { return cmp.Compare(a.age(), b.age()) })
 	since := slices.MaxFunc(list, func(a, b *Offset) int { return a.stillSince.Compare(b.stillSince) }).stillSince
-	still := Age(g.Time.Sub(since).Round(time.Second).Seconds())
+	still := human.Duration(g.Time.Sub(since).Round(time.Second))
 	f := finding{
 		condition: Stuck, command: fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1", o.Topic, o.Partition, o.NextOffset()),
 		cause: fmt.Sprintf("%s has committed nothing for at least %s, and records wait in %s", who, still, partitionNames(list)),
@@ -244,7 +248,7 @@ func (g *Group) checkPace() {
 		d.Provisional = unproven
 		d.add(finding{
 			condition: CatchingUp, harmless: true,
-			cause: fmt.Sprintf("%s; at that pace the lag is gone in %s", g.pace(), Age(float64(waiting)/max(t.Committed-t.Written, 0.001))),
+			cause: fmt.Sprintf("%s; at that pace the lag is gone in %s", g.pace(), human.Seconds(float64(waiting)/max(t.Committed-t.Written, 0.001))),
 		})
 	case far && !unproven:
 		g.addSlow()
@@ -260,7 +264,7 @@ func (g *Group) checkPace() {
 }
 
 func (g *Group) pace() string {
-	return fmt.Sprintf("the group commits %s records a second, and producers write %s", Rate(g.Trend.Committed), Rate(g.Trend.Written))
+	return fmt.Sprintf("the group commits %s records a second, and producers write %s", human.Rate(g.Trend.Committed), human.Rate(g.Trend.Written))
 }
 
 func (g *Group) addSlow() {
@@ -272,7 +276,7 @@ func (g *Group) addSlow() {
 	lagOf := func(m Member) int64 { return Offset{Lag: m.Lag}.Behind() }
 	worst := slices.MaxFunc(g.Members, func(a, b Member) int { return cmp.Compare(lagOf(a), lagOf(b)) })
 	f.cause += fmt.Sprintf("; %s has %d%% of the lag", worst.name(), 100*lagOf(worst)/max(*g.Lag, 1))
-	f.fix = "start more consumers, or make them faster; " + worst.name() + " has " + count(worst.Assignment.Len(), "partition") + " to share"
+	f.fix = "start more consumers, or make them faster; " + worst.name() + " has " + human.Count(worst.Assignment.Len(), "partition") + " to share"
 	if worst.Assignment.Len() <= 1 {
 		f.fix = "make the consumer faster, or spread the keys over more partitions; more consumers cannot share its only partition"
 	}
@@ -313,7 +317,7 @@ func (g *Group) addNotes() {
 	note("the lag includes %s, although no member subscribes to the topic", func(o *Offset) bool { return !o.consumed && o.Behind() > 0 })
 	note("the lag of %s has no record to read, only transaction markers or aborted or deleted records", func(o *Offset) bool { return o.Next != nil && o.Next.Time.IsZero() })
 	if hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Subscribed())), g.reads); len(hidden) > 0 {
-		g.Diagnosis.Notes = append(g.Diagnosis.Notes, "members subscribe to "+some(hidden)+", but no such topic exists, or this user may not describe it")
+		g.Diagnosis.Notes = append(g.Diagnosis.Notes, "members subscribe to "+human.List(hidden)+", but no such topic exists, or this user may not describe it")
 	}
 }
 
@@ -333,9 +337,9 @@ func (g Group) LagText() string {
 	if g.Lag == nil {
 		return "unknown"
 	}
-	text := count(*g.Lag, "record")
+	text := human.Count(*g.Lag, "record")
 	if g.LagSeconds != nil && *g.Lag > 0 {
-		text += " and " + Age(*g.LagSeconds)
+		text += " and " + human.Seconds(*g.LagSeconds)
 	}
 	if g.Trend != nil {
 		text += ", " + g.Trend.String()

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/cmd/human"
 )
 
 const (
@@ -42,7 +44,7 @@ func (t Trend) String() string {
 	if t.Direction == Steady {
 		return string(Steady)
 	}
-	return fmt.Sprintf("%s by %s/s", t.Direction, Rate(math.Abs(t.Written-t.Committed)))
+	return fmt.Sprintf("%s by %s/s", t.Direction, human.Rate(math.Abs(t.Written-t.Committed)))
 }
 
 // Event is a change that a sample has shown. It happened between that sample and the previous one.
@@ -192,10 +194,10 @@ func round(x float64) float64 { return math.Round(x*1000) / 1000 }
 func (g *Group) followStory(previous Group) {
 	g.Story = previous.Story
 	if names := missing(previous.Members, g.Members); len(names) > 0 {
-		g.tell("%s left", some(names))
+		g.tell("%s left", human.List(names))
 	}
 	if names := missing(g.Members, previous.Members); len(names) > 0 {
-		g.tell("%s joined", some(names))
+		g.tell("%s joined", human.List(names))
 	}
 	if g.State != previous.State {
 		g.tell("the state changed from %s to %s", previous.State, g.State)

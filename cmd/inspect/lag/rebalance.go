@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/cmd/human"
 )
 
 // checkRebalance examines a group with members that is not stable.
@@ -12,7 +14,7 @@ func (g *Group) checkRebalance() {
 	f := finding{condition: Rebalancing, harmless: lasted < Patience, command: g.Command("group describe", "--members --watch")}
 	switch g.State {
 	case statePreparing:
-		f.cause = "the coordinator waits for " + count(len(g.Members), "member") + " to join again; the classic protocol does not show which of them is late"
+		f.cause = "the coordinator waits for " + human.Count(len(g.Members), "member") + " to join again; the classic protocol does not show which of them is late"
 		f.fix = "find the consumer that is busy between two polls or has crashed; the coordinator removes it after its max.poll.interval.ms or session.timeout.ms"
 	case stateCompleting:
 		f.cause = "all members have joined, and the coordinator waits for the assignment from the group's leader"
@@ -30,7 +32,7 @@ func (g *Group) checkRebalance() {
 	if f.harmless {
 		f.fix = ""
 	} else {
-		f.cause += fmt.Sprintf("; the state has been %s for at least %s", g.State, Age(lasted.Round(time.Second).Seconds()))
+		f.cause += fmt.Sprintf("; the state has been %s for at least %s", g.State, human.Duration(lasted.Round(time.Second)))
 	}
 	g.Diagnosis.Provisional = f.harmless
 	g.Diagnosis.add(f)
@@ -48,17 +50,17 @@ func (g *Group) reconciling() (cause, fix string) {
 	var revoking, late []string
 	for _, m := range g.Members {
 		if extra := m.Assignment.without(m.Target); len(extra) > 0 {
-			revoking = append(revoking, m.name()+" to give up "+some(extra))
+			revoking = append(revoking, m.name()+" to give up "+human.List(extra))
 		} else if m.Epoch != nil && *m.Epoch != *g.AssignmentEpoch || len(m.Target.without(m.Assignment)) > 0 {
 			late = append(late, m.name())
 		}
 	}
 	switch {
 	case len(revoking) > 0:
-		return "the group waits for " + some(revoking),
+		return "the group waits for " + human.List(revoking),
 			"a consumer gives up partitions when it polls, so check whether it hangs; the coordinator removes it after its max.poll.interval.ms"
 	case len(late) > 0:
-		return "the group waits for a heartbeat from " + some(late),
+		return "the group waits for a heartbeat from " + human.List(late),
 			"check whether the consumer is running; the coordinator removes it after consumer.session.timeout.ms"
 	}
 	return "the members are moving to their new assignment", ""
@@ -86,13 +88,13 @@ func (g Group) IfOneLeaves() []string {
 	case g.State != stateStable:
 		return []string{"the current rebalance starts again without it"}
 	case idle > 0:
-		list = append(list, fmt.Sprintf("up to %s will move; the group has %s without partitions to take over", count(most, "partition"), count(idle, "member")))
+		list = append(list, fmt.Sprintf("up to %s will move; the group has %s without partitions to take over", human.Count(most, "partition"), human.Count(idle, "member")))
 	default:
-		list = append(list, fmt.Sprintf("up to %s will move to %s", count(most, "partition"), count(len(g.Members)-1, "other member")))
+		list = append(list, fmt.Sprintf("up to %s will move to %s", human.Count(most, "partition"), human.Count(len(g.Members)-1, "other member")))
 	}
 	list = append(list, g.pauseOnLeave())
 	if topics := g.topicsWithOneReader(); len(topics) > 0 {
-		list = append(list, "only one member subscribes to "+some(topics)+", so no other member can take that over")
+		list = append(list, "only one member subscribes to "+human.List(topics)+", so no other member can take that over")
 	}
 	timeout := "its session.timeout.ms"
 	if g.Type == TypeConsumer {

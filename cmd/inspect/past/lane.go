@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -125,15 +126,10 @@ func (e effects) String() string {
 	return ": " + strings.Join(parts, ", ")
 }
 
-// brokerList returns "broker 1", "brokers 1 and 2", "brokers 1, 2 and 3", or else the number of brokers.
+// brokerList returns for example "broker 1" or "brokers 1, 2 and 3".
 func brokerList(ids []int32) string {
-	switch len(ids) {
-	case 1:
-		return fmt.Sprint("broker ", ids[0])
-	case 2:
-		return fmt.Sprintf("brokers %d and %d", ids[0], ids[1])
-	case 3:
-		return fmt.Sprintf("brokers %d, %d and %d", ids[0], ids[1], ids[2])
+	if len(ids) == 1 {
+		return "broker " + human.List(ids)
 	}
-	return fmt.Sprint(len(ids), " brokers")
+	return "brokers " + human.List(ids)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -74,8 +75,7 @@ func (m *Moment) brokerTrouble() (headline, command string) {
 	state := "is down"
 	switch {
 	case len(fenced) > 1:
-		list := brokerList(fenced)
-		return strings.ToUpper(list[:1]) + list[1:] + " are down.", fmt.Sprint("skiff explain broker ", first.ID)
+		return "Brokers " + human.List(fenced) + " are down.", fmt.Sprint("skiff explain broker ", first.ID)
 	case first.HeldFenced():
 		state = "is fenced by an operator"
 	case !first.Fenced:
@@ -109,7 +109,7 @@ func (s *Summary) detail() string {
 		if n == 1 {
 			sentences = append(sentences, "1 partition "+one)
 		} else if n > 1 {
-			sentences = append(sentences, fmt.Sprint(n, " partitions ", several))
+			sentences = append(sentences, human.Count(n, "partition")+" "+several)
 		}
 	}
 	say(s.Leaderless, "has no leader.", "have no leader.")
@@ -147,8 +147,5 @@ func (s *Summary) hosts() string {
 	for _, b := range s.Brokers {
 		n += min(b.Replicas, 1)
 	}
-	if n == 1 {
-		return "on 1 broker"
-	}
-	return fmt.Sprintf("on %d brokers", n)
+	return "on " + human.Count(n, "broker")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -46,11 +47,8 @@ func ParsePosition(text string, now time.Time) (Position, error) {
 	} else if err == nil && -n >= 0 {
 		return Position{BeforeEnd, -n}, nil
 	}
-	at, err := time.Parse(time.RFC3339Nano, text)
-	if d, notDuration := time.ParseDuration(text); notDuration == nil && d >= 0 {
-		at, err = now.Add(-d), nil
-	}
-	if err != nil {
+	at, ok := human.ParseTime(text, now)
+	if !ok {
 		return Position{}, exit.Usage("use start, end, an offset (1200), a distance from the end (-10), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)",
 			"%q is not an offset or a time", text)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
@@ -72,7 +73,7 @@ func diskText(d inspect.Disk) string {
 		parts = append(parts, strings.TrimSuffix(d.State+": "+d.Error, ": "))
 	}
 	if d.SizeBytes != nil {
-		parts = append(parts, "holds "+output.Bytes(*d.SizeBytes))
+		parts = append(parts, "holds "+human.Bytes(*d.SizeBytes))
 	}
 	if d.TotalBytes > 0 {
 		parts = append(parts, freeText(d)+" free")
@@ -94,7 +95,7 @@ func roleText(d inspect.BrokerDetails, p inspect.BrokerReplica) string {
 		text += ", out of ISR"
 	}
 	if p.SizeBytes != nil {
-		text += ", " + output.Bytes(*p.SizeBytes)
+		text += ", " + human.Bytes(*p.SizeBytes)
 	}
 	if place := cmp.Or(p.Path, p.Directory); p.Offline {
 		text += ", " + strings.TrimSpace("its directory "+place) + " is offline"

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
@@ -45,7 +46,7 @@ show whether a broker is drained. SIZE and FREE need Describe on the cluster.`,
 
 // freeText returns for example "1.5 GiB (3%)". The disk's size must be known.
 func freeText(d inspect.Disk) string {
-	return fmt.Sprintf("%s (%d%%)", output.Bytes(d.FreeBytes), 100*d.FreeBytes/d.TotalBytes)
+	return fmt.Sprintf("%s (%d%%)", human.Bytes(d.FreeBytes), 100*d.FreeBytes/d.TotalBytes)
 }
 
 // directoryCount formats the number of online log directories, for example "3 (1 cordoned)".

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/bundle"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
@@ -148,7 +149,7 @@ func (b *bundling) collect(ctx context.Context, progress *output.Progress) (data
 
 // bundleTable lists the missing parts by reason, because one cause often affects every node.
 func bundleTable(path string, size int, m bundle.Manifest) output.Rows {
-	table := output.Fields("saved", fmt.Sprintf("%s (%d files, %s)", path, len(m.Files), output.Bytes(int64(size))))
+	table := output.Fields("saved", fmt.Sprintf("%s (%d files, %s)", path, len(m.Files), human.Bytes(int64(size))))
 	var missing, incomplete failedItems
 	for _, part := range m.Missing {
 		missing.add(part.Name, part.Reason)

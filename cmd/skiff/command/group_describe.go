@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
@@ -151,7 +152,7 @@ func partitionRows(g lag.Group) output.Rows {
 			m = members[*o.Member]
 		}
 		if o.LagSeconds != nil {
-			age = lag.Age(*o.LagSeconds)
+			age = human.Seconds(*o.LagSeconds)
 		}
 		table.Add(o.Topic, o.Partition, offsetText(o.Committed), offsetText(o.End), offsetText(o.Lag), age, m.Label(), m.Host, m.ID)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -49,10 +50,7 @@ func (r resetTarget) check() error {
 
 // pastTime parses an RFC 3339 time, or a duration that is subtracted from now.
 func pastTime(text string, now time.Time) (time.Time, error) {
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		return now.Add(-d), nil
-	}
-	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
+	if t, ok := human.ParseTime(text, now); ok {
 		return t, nil
 	}
 	return time.Time{}, exit.Usage("use a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "invalid time %q", text)

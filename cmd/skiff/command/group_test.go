@@ -101,12 +101,12 @@ func TestExplainGroupNamesTheMember(t *testing.T) {
 			c.produce("orders", 0, 9*time.Hour, 3*time.Hour, time.Hour)
 			c.produce("orders", 1, 0)
 			c.commit("billing", "orders", 0, 1)
-			c.explains("billing", exit.CodeUnhealthy, "without members; the lag is 2 records and 3h0m")
+			c.explains("billing", exit.CodeUnhealthy, "without members; the lag is 2 records and 3h")
 
 			first := c.join(append(opts, kgo.InstanceID("first"), kgo.BlockRebalanceOnPoll(), kgo.RebalanceTimeout(5*time.Minute))...)
 			defer first.AllowRebalance()
 			c.shows(c.f.groupList(), "", exit.CodeOK, "billing "+protocol+" Stable 1 2 orders")
-			c.shows(c.f.groupDescribe(), "billing", exit.CodeOK, "orders 0 1 3 2 3h0m first", "orders 1 - 1 - - first", "leaves out orders-1")
+			c.shows(c.f.groupDescribe(), "billing", exit.CodeOK, "orders 0 1 3 2 3h first", "orders 1 - 1 - - first", "leaves out orders-1")
 			c.shows(c.f.groupDescribe(), "billing --members", exit.CodeOK, protocol+" 2 orders:0,1")
 			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck", "member first on", "records wait in orders-0", "--partition 0 --from 1")
 
@@ -142,7 +142,7 @@ func TestLagOfTransactionsAndDeletedRecords(t *testing.T) {
 		c.produce("orders", 1, 3*time.Hour, 2*time.Hour, time.Hour)
 		c.commit("late", "orders", 1, 1)
 		c.must(c.admin.DeleteRecords(t.Context(), kadm.Offsets{"orders": {1: {Topic: "orders", Partition: 1, At: 2}}}))
-		c.explains("late", exit.CodeUnhealthy, "2 records and 1h0m", "orders-1 starts at offset 2, and the committed offset is 1", "skiff group reset late --to-earliest")
+		c.explains("late", exit.CodeUnhealthy, "2 records and 1h", "orders-1 starts at offset 2, and the committed offset is 1", "skiff group reset late --to-earliest")
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
@@ -20,7 +21,7 @@ func knownSize(bytes *int64) string {
 	if bytes == nil {
 		return ""
 	}
-	return output.Bytes(*bytes)
+	return human.Bytes(*bytes)
 }
 
 // withoutEmpty moves the named columns to -o wide if no row has a value in them, for example after a denial.

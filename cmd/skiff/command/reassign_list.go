@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -43,7 +44,7 @@ func movesTable(moves []inspect.Move) output.Rows {
 	for _, m := range moves {
 		copied, total := "", ""
 		if m.TotalBytes != nil && *m.TotalBytes > 0 {
-			copied, total = fmt.Sprintf("%d%%", *m.CopiedBytes*100 / *m.TotalBytes), output.Bytes(*m.TotalBytes)
+			copied, total = fmt.Sprintf("%d%%", *m.CopiedBytes*100 / *m.TotalBytes), human.Bytes(*m.TotalBytes)
 		}
 		table.Add(m.Topic, m.Partition, m.Leader, ids(m.Replicas), ids(m.ISR), ids(m.Adding), ids(m.Removing), copied, total, strings.Join(m.Waits, "; "))
 	}

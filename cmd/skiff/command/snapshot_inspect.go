@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -147,7 +148,7 @@ func (v *inspected) print(w io.Writer, format output.Format) error {
 
 func (v *inspected) summary() output.Rows {
 	var t output.Rows
-	t.Add("file", fmt.Sprintf("%s (%s)", v.File, output.Bytes(v.Bytes)))
+	t.Add("file", fmt.Sprintf("%s (%s)", v.File, human.Bytes(v.Bytes)))
 	t.Add("format", fmt.Sprintf("%d, reader level %d", v.Format, v.FeatureLevel))
 	t.Add("cluster id", v.ClusterID)
 	t.Add("lineage", v.Lineage)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
@@ -32,7 +33,7 @@ type saved struct {
 
 func (s saved) table() output.Rows {
 	return output.Fields("file", s.File, "source", s.Source, "cluster id", s.ClusterID, "lineage", s.Lineage,
-		"metadata offset", s.MetadataOffset, "known committed", s.KnownCommitted, "digest", shorten(s.Digest), "size", output.Bytes(s.Bytes))
+		"metadata offset", s.MetadataOffset, "known committed", s.KnownCommitted, "digest", shorten(s.Digest), "size", human.Bytes(s.Bytes))
 }
 
 // statusTimeout bounds the status requests that select the source node.

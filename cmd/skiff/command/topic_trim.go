@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/records"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
@@ -78,7 +79,7 @@ func (f *finder) planTrim(cmd *cobra.Command, t trim) (spans []records.Span, _ e
 		return nil, err
 	}
 	if at.Kind == records.AtTime && at.Value > now.UnixMilli() {
-		return nil, exit.Usage("pass --before end to delete all records", "--before %s is in the future: the current time is %s", t.before, inspect.TimeText(now.UnixMilli()))
+		return nil, exit.Usage("pass --before end to delete all records", "--before %s is in the future: the current time is %s", t.before, human.Time(now))
 	}
 	err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 		topic, err := records.Open(ctx, admin, t.topic)

@@ -104,18 +104,6 @@ func blockStyle(n *yaml.Node) {
 	}
 }
 
-// Bytes formats a size with a binary unit, such as "812 B" or "1.5 GiB".
-func Bytes(n int64) string {
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	size, unit := float64(n)/1024, 0
-	for ; size >= 1023.95; unit++ { // anything larger would be rounded to 1024.0
-		size /= 1024
-	}
-	return fmt.Sprintf("%.1f %ciB", size, "KMGTPE"[unit])
-}
-
 // Escape returns a writer that applies [config.Printable] to each line. Each Write must contain whole characters.
 func Escape(w io.Writer) io.Writer { return escaper{w} }
 

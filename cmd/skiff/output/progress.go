@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/human"
 )
 
 const (
@@ -41,7 +42,7 @@ func (t Task) amount() string {
 	case t.Unit == "":
 		return ""
 	case t.Unit == UnitBytes:
-		done, total = Bytes(t.Done), Bytes(t.Total)
+		done, total = human.Bytes(t.Done), human.Bytes(t.Total)
 	case t.Total <= 0:
 		done += " " + t.Unit
 	}
@@ -144,7 +145,7 @@ func (p *Progress) draw() {
 		if t.Unit != "" {
 			line += "  " + t.amount()
 		}
-		table.Add(line + "  " + time.Since(t.start).Truncate(time.Second).String())
+		table.Add(line + "  " + human.Duration(time.Since(t.start).Truncate(time.Second)))
 		table.Note(t.Detail)
 	}
 	_ = p.screen.Draw(func(w io.Writer) error { return Print(w, Table, nil, table) })

@@ -1,7 +1,6 @@
 package output
 
 import (
-	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -75,14 +74,4 @@ func TestWrappedTextFitsAndKeepsEveryWord(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestBytes(t *testing.T) {
-	for n, want := range map[int64]string{
-		0: "0 B", 1023: "1023 B", 1536: "1.5 KiB", 1<<20 - 1: "1.0 MiB", 23 << 30: "23.0 GiB", math.MaxInt64: "8.0 EiB",
-	} {
-		if got := Bytes(n); got != want {
-			t.Errorf("%d: got %q, want %q", n, got, want)
-		}
-	}
 }
