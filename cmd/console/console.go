@@ -43,8 +43,6 @@ type Console struct {
 	transactions transactionPaces
 	// recordReads and downloads limit the requests for records.
 	recordReads, downloads slots
-	// pages are those of the function of the same name.
-	pages []page
 	// templates has a *sync.Pool of *renderer for each template name.
 	templates sync.Map
 	// origins is what the access page has read of the history, or nil.
@@ -59,12 +57,12 @@ type Console struct {
 func New(cfg Config) *Console {
 	c := &Console{
 		cfg: cfg, cluster: cfg.Cluster, past: cfg.Cluster.View(), cache: newCache(cfg.Timeout), assets: loadAssets(),
-		mux: http.NewServeMux(), pages: pages(), streams: make(chan struct{}, streamsMax), squaresMax: squaresMax,
+		mux: http.NewServeMux(), streams: make(chan struct{}, streamsMax), squaresMax: squaresMax,
 	}
 	c.traffic = cfg.Cluster.NewTrafficMonitor()
 	c.lag.monitor = cfg.Cluster.GroupMonitor(c.currentImage)
 	c.recordReads, c.downloads = make(slots, recordReadsMax), make(slots, downloadsMax)
-	for _, p := range c.pages {
+	for _, p := range pages() {
 		c.mux.Handle("GET "+p.pattern(), c.handler(p))
 	}
 	c.mux.Handle("GET /", c.handler(page{brokersOnly: true, load: (*Console).unknownPage}))

@@ -5,7 +5,6 @@ import (
 	"math"
 	"reflect"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
@@ -16,16 +15,7 @@ import (
 
 // This file has the sample of all groups, which the pages and the history of the lag share.
 
-// pace is the time for which a result is reused. Each load sets it from the size of its result, so that the load on the
-// cluster has the same bound at any size. It is safe for concurrent use.
-type pace struct{ extra atomic.Int64 }
-
-func (p *pace) maxAge() time.Duration { return 2*time.Second + time.Duration(p.extra.Load()) }
-
-// set gives each item a millisecond. It costs the brokers a few microseconds.
-func (p *pace) set(items int) { p.extra.Store(int64(time.Duration(items) * time.Millisecond)) }
-
-// groupItems is the cost of a group, apart from its offsets, in items of a pace.
+// groupItems is the cost of a group without its offsets, in the items of [measureAge].
 const groupItems = 4
 
 // lagSamples holds what the console remembers of consumer groups.

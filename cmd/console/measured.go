@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/human"
@@ -26,11 +27,18 @@ const (
 	sparkPoints = 30
 )
 
-// measureAge returns how long a measurement of that many replicas is reused. A replica costs its broker a few
-// microseconds, so an open page costs well under 1 % of a core at any size.
-func measureAge(replicas int) time.Duration {
-	return 2*time.Second + time.Duration(replicas)*time.Millisecond
+// measureAge returns how long a measurement of that many items, such as replicas, is reused. An item costs its broker a
+// few microseconds, so an open page costs well under 1 % of a core at any size.
+func measureAge(items int) time.Duration {
+	return 2*time.Second + time.Duration(items)*time.Millisecond
 }
+
+// pace remembers the items of the last load, where the metadata does not show their number. It is safe for concurrent use.
+type pace struct{ items atomic.Int64 }
+
+func (p *pace) maxAge() time.Duration { return measureAge(int(p.items.Load())) }
+
+func (p *pace) set(items int) { p.items.Store(int64(items)) }
 
 func replicasIn(img *fsm.Image) (n int) {
 	for b := range img.Brokers() {

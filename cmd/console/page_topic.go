@@ -64,13 +64,12 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	first, _ := t.Topic.Partition(0)
 	configs := fetchConfigs(r, fsm.TopicResource(t.Name), nil)
 	measured := c.measureTopic(r, t.Topic)
 	c.awaitAdvice(r)
 	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return inspect.WorstPartitions(t) })
 	data := topicData{
-		topicRow: topicRow{TopicSummary: t, Internal: isInternal(t.Name), Replicas: len(first.Replicas) - len(first.Adding), Sizes: measured.Value.Value.sizes},
+		topicRow: topicRowOf(t, measured.Value.Value.sizes),
 		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t, examples)), Offsets: measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),
 		Configs: configs(), Why: r.moment.Why(past.Topic(t.Name), whyMax), Commands: topicCommands(t),
 	}

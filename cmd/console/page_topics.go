@@ -29,6 +29,11 @@ type topicRow struct {
 	In    rate
 }
 
+func topicRowOf(t past.TopicSummary, sizes inspect.ListedTopic) topicRow {
+	first, _ := t.Topic.Partition(0)
+	return topicRow{TopicSummary: t, Internal: isInternal(t.Name), Replicas: len(first.Replicas) - len(first.Adding), Sizes: sizes}
+}
+
 func (c *Console) topicsPage(r *request) (*view, error) {
 	measured := c.measureTopics(r)
 	c.awaitAdvice(r)
@@ -63,8 +68,7 @@ func (c *Console) topicsPage(r *request) (*view, error) {
 	})
 	topics, data.Pager = paginate(r, topics, rowsMax)
 	for _, t := range topics {
-		first, _ := t.Topic.Partition(0)
-		row := topicRow{TopicSummary: t, Internal: isInternal(t.Name), Replicas: len(first.Replicas) - len(first.Adding), Sizes: sizes[t.Topic.ID()]}
+		row := topicRowOf(t, sizes[t.Topic.ID()])
 		if !r.Past {
 			row.In = rate(c.traffic.Topic(t.Topic.ID()).RecordsIn)
 		}

@@ -9,7 +9,6 @@ import (
 	"html/template"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 )
@@ -52,9 +51,7 @@ func (c *Console) frameOf(r *request, p page, v *view) *frame {
 	}
 	for _, name := range sections {
 		path := strings.TrimSuffix("/"+strings.ToLower(name), "overview")
-		if slices.ContainsFunc(c.pages, func(p page) bool { return p.path == path }) {
-			f.Nav = append(f.Nav, navEntry{name, addressOf(path, r.kept()), name == p.nav})
-		}
+		f.Nav = append(f.Nav, navEntry{name, addressOf(path, r.kept()), name == p.nav})
 	}
 	if r.moment != nil {
 		f.Timeline = timelineOf(r)
