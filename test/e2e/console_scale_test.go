@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"flag"
@@ -27,13 +28,14 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-var consoleSpan = flag.Duration("console-span", 30*time.Second, "how long the benchmark of the console measures the CPU for each page")
+var consoleSpan = flag.Duration("console-span", 20*time.Second, "how long the benchmark of the console measures the CPU for each page")
 
 // The size of the benchmark, and the goals of the console.
 const (
 	consoleTopics, consolePartitions, consoleChanges = 100, 100, 100_000
 
 	stepMax        = 50 * time.Millisecond
+	outageMax      = 2 * time.Second
 	corePercentMax = 1.0
 	residentMax    = 200_000_000
 )
@@ -77,6 +79,29 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 	peak := peakResidentBytes(t, process.PID())
 	if t.Logf("the console's peak resident memory: %d MB", peak/1e6); peak >= residentMax {
 		t.Errorf("want less than %d MB", residentMax/1_000_000)
+	}
+	measureOutage(t, c, site)
+}
+
+// measureOutage freezes the quorum, and waits until the stream of events reports that.
+func measureOutage(t *testing.T, c *harness.Cluster, site string) {
+	for _, name := range []string{"c1", "c2", "c3"} {
+		c.Pause(name)
+		defer c.Resume(name)
+	}
+	began := time.Now()
+	resp, err := http.Get(site + "/events")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	for lines := bufio.NewScanner(resp.Body); !strings.Contains(lines.Text(), "unreachable"); {
+		if !lines.Scan() {
+			t.Fatalf("the events have ended without an outage: %v", lines.Err())
+		}
+	}
+	if t.Logf("the console has reported a frozen quorum after %.1f s", time.Since(began).Seconds()); time.Since(began) > outageMax {
+		t.Errorf("want at most %s", outageMax)
 	}
 }
 

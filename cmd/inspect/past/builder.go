@@ -21,7 +21,7 @@ type Limits struct {
 }
 
 const (
-	// defaultBytes holds about 150,000 changes. The garbage collector doubles it, and the console aims at 200 MB.
+	// defaultBytes holds about 120,000 changes of single partitions. With its garbage, the console then stays below 200 MB.
 	defaultBytes = 64 << 20
 	// defaultBlockRecords keeps the fold of a block near 10 ms.
 	defaultBlockRecords = 4096
@@ -29,6 +29,7 @@ const (
 	// These estimate the memory of an image. A record copies a chunk of 64 partitions and the path to it.
 	bytesPerPartition = 64
 	bytesPerTopic     = 512
+	bytesPerACL       = 64
 	bytesPerRecord    = 2048
 )
 
@@ -86,7 +87,7 @@ func (b *Builder) Begin(img *fsm.Image) {
 
 // open starts a block. Its image counts with at most bytesMax.
 func (b *Builder) open(img *fsm.Image, bytesMax int) {
-	bytes := min(bytesMax, bytesPerRecord+img.NumPartitions()*bytesPerPartition+img.NumTopics()*bytesPerTopic)
+	bytes := min(bytesMax, bytesPerRecord+img.NumPartitions()*bytesPerPartition+img.NumTopics()*bytesPerTopic+img.NumACLs()*bytesPerACL)
 	b.blocks, b.bytes = append(b.blocks, block{base: img, end: img, bytes: bytes}), b.bytes+bytes
 }
 
