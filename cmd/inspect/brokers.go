@@ -102,7 +102,8 @@ func RegistrationOf(img *fsm.Image, b *fsm.Broker) BrokerDetails {
 
 // BrokerOf returns all that the metadata has about a broker.
 func BrokerOf(img *fsm.Image, b *fsm.Broker) BrokerDetails {
-	d := RegistrationOf(img, b)
+	d, names := RegistrationOf(img, b), map[fsm.UUID]string{fsm.UnassignedDirectory: ""}
+	d.Partitions = slices.Grow(d.Partitions, img.NumReplicasOf(b.ID))
 	for id := range img.PartitionsOf(b.ID) {
 		p, _ := img.Partition(id)
 		topic, ok := img.Topic(id.Topic)
@@ -117,8 +118,9 @@ func BrokerOf(img *fsm.Image, b *fsm.Broker) BrokerDetails {
 		if directory == fsm.UnassignedDirectory {
 			directory = b.OnlyDirectory()
 		}
-		if directory != fsm.UnassignedDirectory {
+		if r.Directory, ok = names[directory]; !ok {
 			r.Directory = directory.String()
+			names[directory] = r.Directory
 		}
 		d.add(r)
 	}

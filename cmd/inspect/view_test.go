@@ -131,7 +131,7 @@ func TestViewEqualsTheQuorumAtEveryMoment(t *testing.T) {
 					}
 				}
 				for i := range (now.Offset | 3) + 1 {
-					offset := min(i^3, now.Offset) // 3 2 1 0 7 6 5 4, to fold both from a block and from the previous result
+					offset := min(i^3, now.Offset) // 3 2 1 0 7 6 5 4: steps back, and jumps
 					check(fmt.Sprint(offset), &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}})
 				}
 				check(TimeText(1), &quorumv1.AsOf{Moment: &quorumv1.AsOf_TimeMs{TimeMs: 1}})

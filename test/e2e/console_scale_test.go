@@ -28,7 +28,8 @@ import (
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-var consoleSpan = flag.Duration("console-span", 20*time.Second, "how long the benchmark of the console measures the CPU for each page")
+// The default covers one measurement of sizes, which a page of this cluster repeats every 32 s.
+var consoleSpan = flag.Duration("console-span", 35*time.Second, "how long the benchmark of the console measures the CPU for each page")
 
 // The size of the benchmark, and the goals of the console.
 const (
@@ -51,6 +52,21 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 	alone := corePercent(t, c)
 	t.Logf("the cluster without a console: %.2f %% of a core", alone)
 
+	process, site := startLoadedConsole(t, c)
+	for _, path := range []string{"/", "/changes", "/brokers/1", "/topics", "/topics/topic7", "/topics/topic7/7"} {
+		measureSteps(t, "a step back on "+path, func(i int) string { return fmt.Sprintf("%s%s?at=%d", site, path, newest-2-2*int64(i)) })
+		measureSteps(t, "a jump on "+path, func(int) string { return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+rand.Int64N(newest-20_000)) })
+	}
+	measureOpenPages(t, c, site, alone)
+	peak := peakResidentBytes(t, process.PID())
+	if t.Logf("the console's peak resident memory: %d MB", peak/1e6); peak >= residentMax {
+		t.Errorf("want less than %d MB", residentMax/1_000_000)
+	}
+	measureOutage(t, c, site)
+}
+
+// startLoadedConsole starts a console, and waits until it has the whole history.
+func startLoadedConsole(t *testing.T, c *harness.Cluster) (*harness.Process, string) {
 	began := time.Now()
 	process := harness.StartProcess(t, exec.Command(harness.Binary(t), "console", "--listen", "127.0.0.1:0", "--controllers", strings.Join(c.Controllers(), ",")),
 		filepath.Join(t.TempDir(), "console.log"))
@@ -63,24 +79,26 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 		return err
 	})
 	t.Logf("the console has read the history after %.1f s", time.Since(began).Seconds())
+	return process, site
+}
 
-	for _, path := range []string{"/", "/changes", "/brokers/1", "/topics", "/topics/topic7", "/topics/topic7/7"} {
-		measureSteps(t, "a step back on "+path, func(i int) string { return fmt.Sprintf("%s%s?at=%d", site, path, newest-2-2*int64(i)) })
-		measureSteps(t, "a jump on "+path, func(int) string { return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+rand.Int64N(newest-20_000)) })
+// measureOpenPages divides the cost of several consoles by their number. The idle cluster alone varies by about 1 % of a
+// core, which would hide the cost of one.
+func measureOpenPages(t *testing.T, c *harness.Cluster, first string, alone float64) {
+	const consoles = 8
+	sites := []string{first}
+	for len(sites) < consoles {
+		_, site := startLoadedConsole(t, c)
+		sites = append(sites, site)
 	}
 	for _, path := range []string{"/", "/brokers", "/topics"} {
-		stop := keepOpen(t, site, path)
-		added := corePercent(t, c) - alone
+		stop := keepOpen(t, sites, path)
+		added := (corePercent(t, c) - alone) / consoles
 		stop()
-		if t.Logf("%s open: the cluster uses %+.2f %% of a core", path, added); added >= corePercentMax {
+		if t.Logf("%s open: the cluster uses %+.2f %% of a core for each console", path, added); added >= corePercentMax {
 			t.Errorf("want less than %.0f %%", corePercentMax)
 		}
 	}
-	peak := peakResidentBytes(t, process.PID())
-	if t.Logf("the console's peak resident memory: %d MB", peak/1e6); peak >= residentMax {
-		t.Errorf("want less than %d MB", residentMax/1_000_000)
-	}
-	measureOutage(t, c, site)
 }
 
 // measureOutage freezes the quorum, and waits until the stream of events reports that.
@@ -187,10 +205,14 @@ func measureSteps(t *testing.T, what string, address func(i int) string) {
 }
 
 // keepOpen does what a browser does with a page: it reads the events, and fetches the page again every 3 s.
-func keepOpen(t *testing.T, site, path string) (stop func()) {
+func keepOpen(t *testing.T, sites []string, path string) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var browser sync.WaitGroup
-	for address, pause := range map[string]time.Duration{site + "/events": 0, site + path: 3 * time.Second} {
+	pauses := map[string]time.Duration{}
+	for _, site := range sites {
+		pauses[site+"/events"], pauses[site+path] = 0, 3*time.Second
+	}
+	for address, pause := range pauses {
 		browser.Go(func() {
 			for ; ctx.Err() == nil; sleep.For(ctx, pause) {
 				if _, err := getPage(ctx, address); err != nil && ctx.Err() == nil {

@@ -40,6 +40,8 @@ type block struct {
 	// steps only grows, so copies of the block stay valid.
 	steps []step
 	bytes int
+	// flags has those of all steps.
+	flags stepFlags
 }
 
 // continues reports whether b starts where previous ends.
@@ -134,6 +136,7 @@ func (b *Builder) appendBatch(batch *metadatav1.Batch, controllerEpoch int64) er
 		last = &b.blocks[len(b.blocks)-1]
 	}
 	bytes := s.bytes()
+	last.flags |= s.flags
 	last.steps, last.end, last.bytes, b.bytes = append(last.steps, s), after, last.bytes+bytes, b.bytes+bytes
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+
+	"github.com/skiffmq/skiff/fsm"
 )
 
 // churn creates topics of 100 partitions, and changes one random ISR at a time. Images then share the least.
@@ -42,6 +44,21 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	if gaps := now.Marks(Window{}).Gaps; len(gaps) != 1 || gaps[0].Kind != GapStart {
 		t.Errorf("gaps: %v", gaps)
+	}
+}
+
+func TestMomentsAreTheSameInAnyOrder(t *testing.T) {
+	w := newWorld(t, Limits{BlockRecords: 3 * anchorSteps})
+	w.create("orders", 1)
+	var images []*fsm.Image
+	for i := range 5 * anchorSteps {
+		w.minISR("orders", fmt.Sprint(i+1))
+		images = append(images, w.Image())
+	}
+	for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(len(images)) {
+		if got := w.at(images[i].AppliedOffset()).Image; got.Digest() != images[i].Digest() {
+			t.Fatalf("metadata offset %d: %+v", images[i].AppliedOffset(), fsm.Diff(got, images[i]))
+		}
 	}
 }
 

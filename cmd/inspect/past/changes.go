@@ -43,12 +43,14 @@ type Subject struct {
 	kind, name, config string
 	// partition is -1 for a whole topic.
 	partition int32
+	// needed is a flag that all of its steps have, or 0.
+	needed stepFlags
 }
 
 // Broker selects the changes of a broker's registration and configs.
 func Broker(id int32) Subject {
 	name := fmt.Sprint(id)
-	return Subject{kind: "broker", name: name, config: fsm.BrokerResource(name).String()}
+	return Subject{kind: "broker", name: name, config: fsm.BrokerResource(name).String(), needed: ofBroker}
 }
 
 // Topic selects the changes of a topic, its configs and its partitions.
@@ -91,7 +93,7 @@ func (m *Moment) Changes(q Query) Page {
 		until = min(until, q.Before-1)
 	}
 	page := Page{Events: []Event{}}
-	for s := range m.timeline.backward(until) {
+	for s := range m.timeline.backward(until, f.Subject.needed) {
 		if !f.mayMatch(s) {
 			continue
 		}
@@ -187,6 +189,9 @@ func (f *filter) mayMatch(s *step) bool {
 }
 
 func (f *filter) hasPartition(s *step) bool {
+	if n := f.Subject.partition; n >= 0 && s.numbers&numberBit(n) == 0 {
+		return false
+	}
 	for i := range s.partitions {
 		if f.selects(&s.partitions[i]) {
 			return true

@@ -105,7 +105,7 @@ func (t *Timeline) marksIn(w Window) []Mark {
 	from, to := w.From.UnixMilli(), w.To.UnixMilli()
 	perMs := float64(w.Buckets) / float64(to-from+1)
 	tallies := make([]tally, len(Lanes)*w.Buckets)
-	for s := range t.backward(t.Image().AppliedOffset()) {
+	for s := range t.backward(t.Image().AppliedOffset(), 0) {
 		if s.timeMs < from || s.timeMs > to {
 			continue
 		}

@@ -29,9 +29,13 @@ type step struct {
 	partitionEffect string
 	// changedPartitions does not count those of a created or deleted topic. otherChanges counts those in detail.
 	changedPartitions, otherChanges int32
-	lane                            uint8 // an index of Lanes
-	flags                           stepFlags
+	// numbers has the numberBit of each partition, so that a search need not read most lists of partitions.
+	numbers uint32
+	lane    uint8 // an index of Lanes
+	flags   stepFlags
 }
+
+func numberBit(partition int32) uint32 { return 1 << (partition % 32) }
 
 type stepFlags uint8
 
@@ -102,7 +106,7 @@ func (s *step) addPartitions(d *fsm.Delta) error {
 			if states, err = appendState(old, p.New); err != nil {
 				return err
 			}
-			c.states, c.split = string(states), int32(len(old))
+			c.states, c.split, s.numbers = string(states), int32(len(old)), s.numbers|numberBit(p.Partition)
 			if s.partitions = append(s.partitions, c); !c.withTopic {
 				s.changedPartitions++
 			}

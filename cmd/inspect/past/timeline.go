@@ -27,8 +27,12 @@ type Timeline struct {
 	marks atomic.Pointer[windowMarks]
 }
 
+// anchorSteps is the distance between the places of memo.image in a block.
+const anchorSteps = 128
+
 // memo holds the latest results of all timelines of one history. The next request starts from them.
 type memo struct {
+	// image lies up to anchorSteps before the latest moment, so that the next step is cheap in both directions.
 	image   atomic.Pointer[fsm.Image]
 	summary atomic.Pointer[Summary]
 }
@@ -115,15 +119,18 @@ func (t *Timeline) after(b *block, n int) (*Moment, error) {
 	if n == len(b.steps) {
 		return t.Of(b.end), nil
 	}
-	img, done := b.base, 0
-	if last := t.memo.image.Load(); last != nil && last.NextOffset() > img.NextOffset() && last.NextOffset() <= b.steps[n].first {
+	img, done, anchor := b.base, 0, n-n%anchorSteps
+	if last := t.memo.image.Load(); last != nil && last.NextOffset() > img.NextOffset() && last.NextOffset() <= b.steps[anchor].first {
 		img, done = last, b.upTo(last.AppliedOffset())
 	}
-	img, err := fold(img, b.steps[done:n])
+	img, err := fold(img, b.steps[done:anchor])
+	if err == nil {
+		t.memo.image.Store(img)
+		img, err = fold(img, b.steps[anchor:n])
+	}
 	if err != nil {
 		return nil, fmt.Errorf("fold the history up to metadata offset %d: %w", b.steps[n].first-1, err)
 	}
-	t.memo.image.Store(img)
 	return t.Of(img), nil
 }
 
@@ -202,12 +209,13 @@ func (t *Timeline) next(offset int64) Point {
 	return Point{Offset: -1}
 }
 
-// backward yields the changes that end at or before the offset, newest first.
-func (t *Timeline) backward(offset int64) iter.Seq[*step] {
+// backward yields the changes that end at or before the offset, newest first. It skips the blocks in which no
+// step has the needed flag, which may be 0.
+func (t *Timeline) backward(offset int64, needed stepFlags) iter.Seq[*step] {
 	return func(yield func(*step) bool) {
 		for i := len(t.blocks) - 1; i >= 0; i-- {
 			b := &t.blocks[i]
-			for n := b.upTo(offset) - 1; n >= 0; n-- {
+			for n := b.upTo(offset) - 1; n >= 0 && b.flags&needed == needed; n-- {
 				if s := &b.steps[n]; !s.is(hidden) && !yield(s) {
 					return
 				}
