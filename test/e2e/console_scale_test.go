@@ -53,11 +53,13 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 	t.Logf("the cluster without a console: %.2f %% of a core", alone)
 
 	process, site := startLoadedConsole(t, c)
-	for _, path := range []string{"/", "/changes", "/brokers/1", "/topics", "/topics/topic7", "/topics/topic7/7"} {
-		measureSteps(t, "a step back on "+path, func(i int) string { return fmt.Sprintf("%s%s?at=%d", site, path, newest-2-2*int64(i)) })
-		measureSteps(t, "a jump on "+path, func(int) string { return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+rand.Int64N(newest-20_000)) })
-	}
-	measureOpenPages(t, c, site, alone)
+	t.Run("steps", func(t *testing.T) {
+		for _, path := range []string{"/", "/changes", "/brokers/1", "/topics", "/topics/topic7", "/topics/topic7/7"} {
+			measureSteps(t, "a step back on "+path, func(i int) string { return fmt.Sprintf("%s%s?at=%d", site, path, newest-2-2*int64(i)) })
+			measureSteps(t, "a jump on "+path, func(int) string { return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+rand.Int64N(newest-20_000)) })
+		}
+	})
+	t.Run("cost", func(t *testing.T) { measureOpenPages(t, c, site, alone) })
 	peak := peakResidentBytes(t, process.PID())
 	if t.Logf("the console's peak resident memory: %d MB", peak/1e6); peak >= residentMax {
 		t.Errorf("want less than %d MB", residentMax/1_000_000)
