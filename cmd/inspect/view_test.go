@@ -181,6 +181,7 @@ func TestViewAgreesWithTheCommands(t *testing.T) {
 		if now.Verdict() != verdict {
 			t.Errorf("the verdict is %+v", now.Verdict())
 		}
+		time.Sleep(15 * time.Second) // until the other nodes have reached the restarted one
 		awaitView(t, v, time.Minute, "diagnosis", func() bool { d := v.Doctor(); return d != nil && !d.Stale })
 		checkCause(t, v.Doctor().Problems, ProblemNodeDown, "broker 3")
 	})
