@@ -146,7 +146,7 @@ func directoryNames(list []fsm.UUID) []string {
 	return names
 }
 
-// Brokers lists the registered brokers at a moment as for [Cluster.ImageAt]. For the present it adds sizes and disks.
+// Brokers lists the registered brokers at a moment; see [Cluster.ImageAt]. For the present it adds sizes and disks.
 func (c *Cluster) Brokers(ctx context.Context, moment string) (Result[[]Broker], error) {
 	details, err := c.brokers(ctx, moment, func(int32) bool { return true })
 	r := Result[[]Broker]{[]Broker{}, details.Warnings}

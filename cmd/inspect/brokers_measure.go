@@ -18,7 +18,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// The states of a Disk that need no or no immediate repair. The others are "full", "failed" and "hung".
+// The states of a Disk that still accepts writes. The others are "full", "failed" and "hung".
 const (
 	DiskOK         = "ok"
 	DiskNearlyFull = "nearly full"

@@ -25,7 +25,7 @@ type Grants struct {
 	Denials     []fsm.Denial
 }
 
-// GrantsOf returns the grants of now that already existed in then, and all denied certificates. It compares two images,
+// GrantsOf returns the grants that exist in both images, and all denied certificates. It compares two images,
 // because a list of events can have gaps.
 func GrantsOf(now, then *fsm.Image) Grants {
 	g := Grants{Denials: slices.Collect(now.Denials())}
@@ -115,7 +115,7 @@ func (o Origins) Of(grant any) Origin {
 	return found
 }
 
-// ReadOrigins returns known together with what has happened since. It needs Describe on the cluster.
+// ReadOrigins returns a copy of known with the newer part of the history added. It needs Describe on the cluster.
 func (c *Cluster) ReadOrigins(ctx context.Context, known Origins) (Origins, error) {
 	req := &quorumv1.HistoryRequest{Security: true}
 	if known.next > 0 {

@@ -39,7 +39,7 @@ type GroupMonitor struct {
 	denied map[string]time.Time
 }
 
-// GroupMonitor returns a monitor without samples. image returns the argument of [Cluster.WithAdminAt], and may be nil.
+// GroupMonitor returns a monitor without samples. The function image returns the current metadata, and may be nil.
 func (c *Cluster) GroupMonitor(image func(context.Context) *fsm.Image) *GroupMonitor {
 	if image == nil {
 		image = func(context.Context) *fsm.Image { return nil }
@@ -152,7 +152,7 @@ func (m *GroupMonitor) Explain(ctx context.Context, name string, waiting func())
 	return r, nil
 }
 
-// measure completes the groups that have no error. only selects the partitions that need an age; nil selects all.
+// measure completes the groups that have no error. The function only selects the partitions that need an age, unless it is nil.
 func (m *GroupMonitor) measure(ctx context.Context, a *Admin, groups []*lag.Group, only func(*lag.Offset, time.Time) bool) error {
 	groups = slices.DeleteFunc(slices.Clone(groups), func(g *lag.Group) bool { return g.Err != nil })
 	topics, err := a.readEnds(ctx, groups)

@@ -24,7 +24,7 @@ type Move struct {
 	TotalBytes  *int64 `json:"total_bytes"`
 }
 
-// Moves returns the running reassignments at a moment as for [Cluster.ImageAt]. For the present it adds their sizes.
+// Moves returns the running reassignments at a moment; see [Cluster.ImageAt]. For the present it adds their sizes.
 func (c *Cluster) Moves(ctx context.Context, moment string) (r Result[[]Move], _ error) {
 	facts, err := c.FencingFacts(ctx, moment)
 	if r.Warnings = facts.Warnings; err != nil {

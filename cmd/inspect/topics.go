@@ -180,7 +180,7 @@ func topicsIn(resp *kmsg.MetadataResponse) []Topic {
 	return list
 }
 
-// Topics lists the topics that the user may describe, with their sizes. Without the right to those, it warns.
+// Topics lists the topics that the user may describe, with their sizes. It warns if the user may not read the sizes.
 func (c *Cluster) Topics(ctx context.Context) (r Result[[]ListedTopic], err error) {
 	r.Value = []ListedTopic{}
 	r.Warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {

@@ -13,7 +13,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// firstLoadWait is how long after the first image At waits for the history, so that the first page has a time line.
+// firstLoadWait limits how long [View.At] waits for the history after the first image. The first page then has a time line.
 const firstLoadWait = 2 * time.Second
 
 // ViewState says whether a [View] is current.

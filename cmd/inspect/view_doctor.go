@@ -29,7 +29,7 @@ type Diagnosis struct {
 	// Time is when it was finished, and Offset is the metadata that it is based on.
 	Time   time.Time `json:"time"`
 	Offset int64     `json:"metadata_offset"`
-	// Stale is set if the cluster has visibly changed since, or if the diagnosis is from an earlier visit. A new one is
+	// Stale is set if the cluster has visibly changed since, or if no page has asked for a while. A new one is
 	// on its way.
 	Stale bool `json:"stale"`
 

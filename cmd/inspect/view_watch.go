@@ -50,7 +50,7 @@ func statusOfError(state ViewState, err error) ViewStatus {
 
 // watch finds out why the stream is silent. It sends nothing while beats arrive.
 func (v *View) watch(ctx context.Context) {
-	// stalled is when the stream was last excused, by a beat or by a quorum without an active controller.
+	// stalled is the last time at which a beat arrived, or the quorum had no active controller to send one.
 	stalled := time.Now()
 	for wait := silenceMax; sleep.For(ctx, wait); {
 		v.mu.Lock()

@@ -15,7 +15,7 @@ const (
 	frameBytesMax = recordBytesMax + 1<<20
 	// streamBufferBytes is the buffer for the input and the output. A pipe of Linux holds as much.
 	streamBufferBytes = 64 << 10
-	// leaderPause is the time between two looks for a new leader. With franz-go's defaults a failover takes seconds.
+	// leaderPause is the time between two requests for a new leader. With franz-go's defaults a failover takes seconds.
 	leaderPause = 100 * time.Millisecond
 )
 

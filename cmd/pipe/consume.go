@@ -278,7 +278,7 @@ func (c *consumer) stalled() error {
 	return exit.Failed("`skiff group describe GROUP` shows its state; --timeout sets the wait", "group %s has not assigned partitions within %v", c.Group, c.Patience)
 }
 
-// commit commits the offsets for the group, if there is one. It goes on after ctx has ended, because the records are out.
+// commit commits the offsets for the group, if there is one. It continues after ctx has ended, because the records are already written.
 func (c *consumer) commit(ctx context.Context, reached map[int32]int64) error {
 	if c.Group == "" || len(reached) == 0 {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
-// progressOffsetsMax is the number of offsets after which a [ProgressResult] takes no further group. Copying them delays
+// progressOffsetsMax is the number of offsets after which a [ProgressResult] accepts no more groups. Copying them delays
 // heartbeats by less than a millisecond.
 const progressOffsetsMax = 4096
 

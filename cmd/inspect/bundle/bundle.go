@@ -85,7 +85,7 @@ type collector struct {
 	done, total int
 }
 
-// Collect returns a gzip-compressed tar archive and its manifest. A broken cluster is no error.
+// Collect returns a gzip-compressed tar archive and its manifest. It does not fail if the cluster is broken.
 func Collect(ctx context.Context, o Options) ([]byte, Manifest, error) {
 	return collect(ctx, o, totalBytesMax)
 }

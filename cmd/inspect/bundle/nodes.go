@@ -88,7 +88,7 @@ func (c *collector) readNode(ctx context.Context, address string) {
 	port := c.adminPort(address)
 	status, err := port.get(ctx, "/status")
 	if errors.Is(err, http.ErrSchemeMismatch) && !strings.Contains(address, "://") {
-		// The token stays behind, because an attacker on the network could have caused the mismatch.
+		// The token is not sent, because an attacker on the network could have caused the mismatch.
 		port.url, port.token = "http://"+address, ""
 		status, err = port.get(ctx, "/status")
 	}
@@ -147,7 +147,7 @@ func (c *collector) adminPort(address string) *adminPort {
 	return p
 }
 
-// get returns a page. It reads one byte more than fileBytesMax at most.
+// get returns a page. It reads at most fileBytesMax+1 bytes, which shows that a page is too large.
 func (p *adminPort) get(ctx context.Context, path string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url+path, nil)
 	if err != nil {

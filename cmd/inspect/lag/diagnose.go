@@ -60,7 +60,7 @@ type finding struct {
 	harmless            bool
 }
 
-// add records a finding. The first one that is a problem sets the condition, or else the first of all.
+// add records a finding. The first problem sets the condition. Without a problem, the first finding does.
 func (d *Diagnosis) add(f finding) {
 	at := len(d.Because)
 	if at == 0 || !d.Problem && !f.harmless {

@@ -67,7 +67,7 @@ func CompareOffsets(a, b Offset) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
-// Follow sets the owners and lags, and all that depends on the previous sample. That is the zero Group at first.
+// Follow sets the owners, the lags and the trend. For the first sample of a group, the previous one is the zero Group.
 func (g *Group) Follow(previous Group) {
 	g.setOwners()
 	now := total{time: g.Time}

@@ -81,7 +81,7 @@ type Member struct {
 	Lag *int64 `json:"lag"`
 }
 
-// Label returns the instance id of a static member, or else the member id. Of a UUID at its end, it keeps 8 digits.
+// Label returns the instance id of a static member, or else the member id. It shortens a final UUID to 8 digits.
 func (m Member) Label() string {
 	if m.Instance != nil {
 		return *m.Instance

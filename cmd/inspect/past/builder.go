@@ -151,7 +151,7 @@ func (b *Builder) trim() {
 // Range is the metadata offsets [From, Next).
 type Range struct{ From, Next int64 }
 
-// Missing returns the parts of the latest records that the history lacks and has room for, newest first.
+// Missing returns the gaps among the latest records, newest first. It omits those that the history has no room for.
 func (b *Builder) Missing(records int64) (list []Range) {
 	if len(b.blocks) == 0 {
 		return nil

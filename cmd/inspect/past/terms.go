@@ -11,7 +11,7 @@ import (
 type Term struct {
 	ControllerEpoch int64 `json:"controller_epoch"`
 	Node            int32 `json:"node_id"`
-	// From is its claim. If the time line lacks that, From is the first moment that it has of the term.
+	// From is its claim. If the claim is not on the time line, From is the first known moment of the term.
 	From Point `json:"from"`
 	// Until is the start of the next term on the time line. It is zero for the term of the moment.
 	Until time.Time `json:"until,omitzero"`

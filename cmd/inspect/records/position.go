@@ -92,7 +92,7 @@ func (t *Topic) Extents(ctx context.Context, partitions []int32, isolation Isola
 	return extents, nil
 }
 
-// Locate returns the offset of a position in each extent. An offset outside an extent becomes its nearer end.
+// Locate returns the offset of a position in each extent. An offset outside an extent becomes its start or its end.
 func (t *Topic) Locate(ctx context.Context, extents []Span, at Position) (offsets []int64, err error) {
 	var byTime map[int32]int64
 	if at.Kind == AtTime {
