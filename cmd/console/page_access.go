@@ -99,7 +99,7 @@ func (c *Console) accessPage(r *request) (*view, error) {
 		return &view{JSON: twin}, nil
 	}
 	d := accessData{
-		Verdict: accessVerdict(protection.Value), Protection: protection, Origins: origins, Filter: strings.TrimSpace(r.FormValue("q")),
+		Verdict: accessVerdict(protection.Value), Protection: protection, Origins: origins, Filter: r.filter(),
 		Denials: accessList(r, "denials", grants.Denials, nil), Users: accessList(r, "users", userRowsOf(users.Value, origins.Value), users.Err),
 		Tokens: accessList(r, "tokens", tokens.Value, tokens.Err), Quotas: accessList(r, "quotas", quotas.Value, quotas.Err),
 		Certificates: accessList(r, "certificates", protection.Value.Certificates, protection.Err),
@@ -201,11 +201,7 @@ func userRowsOf(credentials []fsm.ScramCredential, origins inspect.Origins) (row
 }
 
 func accessVerdict(p inspect.Protection) verdict {
-	var weaknesses []string
-	for _, w := range p.Weaknesses {
-		weaknesses = append(weaknesses, human.Sentences(w))
-	}
-	detail := strings.Join(weaknesses, " ")
+	detail := human.Sentences(p.Weaknesses...)
 	if i := slices.IndexFunc(p.Certificates, func(c inspect.Certificate) bool { return c.State != inspect.CertificateValid }); i >= 0 {
 		c := p.Certificates[i]
 		v := verdict{toneWarn, fmt.Sprintf("The certificate of %s %d expires on %s.", c.Role, c.ID, c.Expires.Format(time.DateOnly)), detail, "skiff pki renew"}

@@ -37,7 +37,7 @@ type changesOfDay struct {
 }
 
 func (c *Console) changesPage(r *request) (*view, error) {
-	data := changes{Query: strings.TrimSpace(r.query.Get("q")), Lane: r.query.Get("lane")}
+	data := changes{Query: r.filter(), Lane: r.query.Get("lane")}
 	if _, isTime := parseClock(data.Query, r.began); isTime {
 		return &view{redirect: r.with("q", "", "before", "", "at", data.Query)}, nil
 	}

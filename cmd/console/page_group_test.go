@@ -66,7 +66,7 @@ func TestGroupPagesShowTheStuckMemberFirst(t *testing.T) {
 		if first := strings.Index(list.Text, "billing stuck 2"); first < 0 || first > strings.Index(list.Text, "audit-00") {
 			t.Errorf("the stuck group is not the first: %s", list.Text)
 		}
-		s.await("/groups?q=AUDIT-07", "1 group with this filter")
+		s.await("/groups?q=AUDIT-07+", "1 group with this filter")
 		s.await("/topics/orders", "Groups that read orders All 51", "billing stuck 2")
 		page := s.await("/groups/billing", "The group is stuck. Member worker-1 on", "Lag 2 records", "Lag in time 2h", "orders-0 stuck",
 			"sampled by the console since", "only one member", "skiff group reset billing --to-latest --dry-run", "Broker 1 leads __consumer_offsets-0")

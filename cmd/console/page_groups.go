@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
@@ -29,16 +28,14 @@ func (c *Console) groupsPage(r *request) (*view, error) {
 		return &view{JSON: lag.Summaries(all.Value.groups, r.query.Get("topic"))}, all.Err
 	}
 	p := &groupList{
-		Filter: r.query.Get("q"), Topic: r.query.Get("topic"), Sort: r.query.Get("sort"), Err: all.Err, Warnings: all.Value.warnings,
+		Filter: r.filter(), Topic: r.query.Get("topic"), Sort: r.query.Get("sort"), Err: all.Err, Warnings: all.Value.warnings,
 		Verdict: groupsVerdict(all.Value), At: all.At, Old: time.Since(all.At) > lag.Patience,
 	}
 	list := slices.Clone(all.Value.list)
 	if p.Topic != "" {
 		list = slices.SortedFunc(slices.Values(lag.Summaries(all.Value.groups, p.Topic)), lag.ProblemsFirst)
 	}
-	if filter := strings.ToLower(p.Filter); filter != "" {
-		list = slices.DeleteFunc(list, func(s lag.Summary) bool { return !strings.Contains(strings.ToLower(s.Group), filter) })
-	}
+	list = slices.DeleteFunc(list, func(s lag.Summary) bool { return !matches(s.Group, p.Filter) })
 	if p.Sort == "lag" {
 		slices.SortStableFunc(list, func(a, b lag.Summary) int { return cmp.Compare(integer(b.Lag), integer(a.Lag)) })
 	}

@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 	"time"
@@ -23,7 +22,7 @@ const (
 type overview struct {
 	Offset  int64   `json:"metadata_offset"`
 	Time    string  `json:"time"`
-	Verdict verdict `json:"summary"`
+	Verdict verdict `json:"verdict"`
 	// Doctor is the report of `skiff doctor`. It is nil in the past, and until the first examination has ended.
 	Doctor *inspect.Report `json:"doctor"`
 	// Findings are the problems of Doctor that Verdict does not show in full.
@@ -246,12 +245,5 @@ func (c *Console) brokersOnlyPage(r *request) *view {
 
 // topicNames returns the sorted names of the topics from the brokers.
 func (c *Console) topicNames(r *request) func() part[[]string] {
-	return fetch(r, "topic names", 30*time.Second, func(ctx context.Context) (names []string, err error) {
-		_, err = c.cluster.WithAdmin(ctx, func(ctx context.Context, admin *inspect.Admin) error {
-			topics, err := admin.ListTopicsWithInternal(ctx)
-			names = topics.Names()
-			return err
-		})
-		return names, err
-	})
+	return fetch(r, "topic names", 30*time.Second, c.cluster.TopicNames)
 }

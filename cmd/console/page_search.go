@@ -28,7 +28,7 @@ type search struct {
 }
 
 func (c *Console) searchPage(r *request) (*view, error) {
-	s := &search{Query: strings.TrimSpace(r.query.Get("q")), Results: []searchResult{}}
+	s := &search{Query: r.filter(), Results: []searchResult{}}
 	if s.Query == "" {
 		return &view{Title: "Search", Data: s, Still: true}, nil
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
@@ -39,13 +38,10 @@ func (c *Console) topicsPage(r *request) (*view, error) {
 	c.awaitAdvice(r)
 	sizes := measured.Value.Value
 	data := topicsData{
-		Verdict: c.currentVerdict(r, c.past.ClusterVerdict(r.moment)), Filter: r.FormValue("q"), Sort: r.FormValue("sort"),
+		Verdict: c.currentVerdict(r, c.past.ClusterVerdict(r.moment)), Filter: r.filter(), Sort: r.FormValue("sort"),
 		Measurement: measurementOf("Sizes and traffic", measured),
 	}
-	filter := strings.ToLower(strings.TrimSpace(data.Filter))
-	topics := slices.DeleteFunc(slices.Clone(r.moment.Summary().Topics), func(t past.TopicSummary) bool {
-		return !strings.Contains(strings.ToLower(t.Name), filter)
-	})
+	topics := slices.DeleteFunc(slices.Clone(r.moment.Summary().Topics), func(t past.TopicSummary) bool { return !matches(t.Name, data.Filter) })
 	if r.wantsJSON() {
 		twin := []inspect.ListedTopic{}
 		for _, t := range topics {

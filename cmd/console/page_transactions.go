@@ -143,7 +143,7 @@ func (c *Console) transactionsPage(r *request) (*view, error) {
 		c.transactions.ids.set(groupItems*len(s.Value.Open) + len(s.Value.Others)/4)
 		return s, err
 	})
-	p, got := &transactionList{blockage: c.blockageOf(r), Filter: r.query.Get("q")}, wait()
+	p, got := &transactionList{blockage: c.blockageOf(r), Filter: r.filter()}, wait()
 	survey := got.Value.Value
 	p.Err, p.Warnings = got.Err, append(p.Warnings, got.Value.Warnings...)
 	if r.wantsJSON() {
@@ -153,13 +153,12 @@ func (c *Console) transactionsPage(r *request) (*view, error) {
 		}{survey, p.blockage}}, got.Err
 	}
 	p.Verdict = p.verdictOf(survey)
-	hidden := func(id string) bool { return !strings.Contains(strings.ToLower(id), strings.ToLower(p.Filter)) }
-	open := slices.DeleteFunc(slices.Clone(survey.Open), func(t inspect.Transaction) bool { return hidden(t.TransactionalID) })
+	open := slices.DeleteFunc(slices.Clone(survey.Open), func(t inspect.Transaction) bool { return !matches(t.TransactionalID, p.Filter) })
 	open, p.OpenPager = paginateBy(r, "open", open, rowsMax)
 	for _, t := range open {
 		p.Open = append(p.Open, p.rowOf(t, t.Partitions[:min(len(t.Partitions), blockedMax)]))
 	}
-	p.Others, p.RestPager = paginate(r, slices.DeleteFunc(slices.Clone(survey.Others), func(t inspect.ListedTransaction) bool { return hidden(t.TransactionalID) }), rowsMax)
+	p.Others, p.RestPager = paginate(r, slices.DeleteFunc(slices.Clone(survey.Others), func(t inspect.ListedTransaction) bool { return !matches(t.TransactionalID, p.Filter) }), rowsMax)
 	p.HangingRows, p.HangingPager = paginateBy(r, "hanging", p.hangingRows(p.Hanging.Value), readersMax)
 	return &view{Title: "Transactions", Data: p}, nil
 }

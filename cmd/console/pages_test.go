@@ -59,10 +59,10 @@ func TestOverviewShowsAFailureWithItsCauseAndThePastWithout(t *testing.T) {
 		s.await(then.linkOf("later"), "Broker 3 is down.")
 
 		var twin struct {
-			Summary    verdict
+			Verdict    verdict
 			Partitions map[string]int
 		}
-		if s.json("/", &twin); twin.Summary.Tone != toneWarn || twin.Partitions["under_replicated"] != 6 {
+		if s.json("/", &twin); twin.Verdict.Tone != toneWarn || twin.Partitions["under_replicated"] != 6 {
 			t.Errorf("the JSON twin has %+v", twin)
 		}
 	})

@@ -78,6 +78,14 @@ func (r *request) number(wildcard string) (int32, error) {
 	return int32(n), nil
 }
 
+// filter returns ?q= without the spaces that a pasted name often has.
+func (r *request) filter() string { return strings.TrimSpace(r.query.Get("q")) }
+
+// matches reports whether a name contains the filter, in any case.
+func matches(name, filter string) bool {
+	return filter == "" || strings.Contains(strings.ToLower(name), strings.ToLower(filter))
+}
+
 // link returns the address of another page at the same moment.
 func (r *request) link(segments ...any) string {
 	escaped := make([]string, len(segments))

@@ -180,6 +180,16 @@ func topicsIn(resp *kmsg.MetadataResponse) []Topic {
 	return list
 }
 
+// TopicNames returns the sorted names of the topics that the user may describe.
+func (c *Cluster) TopicNames(ctx context.Context) (names []string, err error) {
+	_, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
+		topics, err := admin.ListTopicsWithInternal(ctx)
+		names = topics.Names()
+		return err
+	})
+	return names, err
+}
+
 // Topics lists the topics that the user may describe, with their sizes. It warns if the user may not read the sizes.
 func (c *Cluster) Topics(ctx context.Context) (r Result[[]ListedTopic], err error) {
 	r.Value = []ListedTopic{}

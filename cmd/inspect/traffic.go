@@ -15,9 +15,6 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// deniedPause is how long a TrafficMonitor leaves out a topic after a denial, because brokers log every denial.
-const deniedPause = 10 * time.Minute
-
 // Traffic holds rates per second, since the start of the TrafficMonitor or for the last hour.
 type Traffic struct {
 	// RecordsIn counts the records from producers. For a topic it includes the markers of transactions.
@@ -84,7 +81,7 @@ func (m *TrafficMonitor) readTopics(ctx context.Context, img *fsm.Image) map[str
 		return nil
 	}
 	if now := time.Now(); now.After(m.deniedUntil) {
-		m.denied, m.deniedUntil = map[string]bool{}, now.Add(deniedPause)
+		m.denied, m.deniedUntil = map[string]bool{}, now.Add(denialPause)
 	}
 	leaders, trouble := map[PartitionID]int32{}, map[fsm.UUID]error{}
 	for t := range img.Topics() {

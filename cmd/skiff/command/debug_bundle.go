@@ -34,7 +34,7 @@ metrics and two profiles. It has no passwords, keys, tokens, records or logs. It
 of topics, groups, users and hosts.
 
 The command works on a broken cluster. It lists what it could not get and why, and ends within
---timeout (here 30s by default). With only --bootstrap-server, it has what the brokers give.
+--timeout (here 30s by default). With only --bootstrap-server, it omits the quorum's data.
 
 Without --admin, it tries the ports 9644 and 9645 on the host of each node. They listen on loopback
 by default; see admin.listeners. The default FILE is skiff-bundle-TIME.tar.gz; - is standard output.`

@@ -17,7 +17,7 @@ func explainCommand() *cobra.Command {
 cannot be created. The output also shows what must happen for that state to change.
 
 For a consumer group, explain whether it is healthy, stuck, slow, without members or rebalancing,
-and which member causes that. If one look is not enough, the command watches the group for up to a
+and which member causes that. If one sample is not enough, the command watches the group for up to a
 minute, or for --timeout if that is given.
 
 Exits with 10 if the topic, partition, broker or group is unhealthy.`,

@@ -14,8 +14,8 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-const consumeHelp = `Print the records of a topic. Without --follow, stop at the current end of each partition. With it,
-outlast an outage with a warning. Partitions that are added meanwhile are read only with --group.
+const consumeHelp = `Print the records of a topic. Without --follow, stop at the current end of each partition. With
+--follow, an outage is only a warning. Only --group also reads partitions that are added meanwhile.
 
 --from and --until apply to each partition. They take start, end, an offset (1200), a distance
 from the end (-10), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago).

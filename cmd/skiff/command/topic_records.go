@@ -27,7 +27,7 @@ func patienceFlag(cmd *cobra.Command, patience *time.Duration) {
 
 // registryFlag adds --schema-registry. Its default is not the variable, because the help would show the password.
 func registryFlag(cmd *cobra.Command, address *string) {
-	cmd.Flags().StringVar(address, "schema-registry", "", "decode Avro and Protobuf with the schema registry at this `URL` (env SKIFF_SCHEMA_REGISTRY, the better place for https://USER:PASSWORD@HOST)")
+	cmd.Flags().StringVar(address, "schema-registry", "", "decode Avro and Protobuf with the schema registry at this `URL` (env SKIFF_SCHEMA_REGISTRY; use that if the URL has a password)")
 }
 
 // openRegistry returns nil if neither the flag nor the variable is set.
