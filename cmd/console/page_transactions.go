@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -215,7 +214,7 @@ func (c *Console) transactionPage(r *request) (*view, error) {
 	own := slices.DeleteFunc(slices.Clone(p.Hanging.Value), func(t inspect.OpenTransaction) bool { return t.Owner == nil || t.Owner.TransactionalID != id })
 	p.HangingRows, p.HangingPager = paginateBy(r, "hanging", p.hangingRows(own), readersMax)
 	for i, b := range p.Blocks {
-		if len(p.Readers) < blockedMax && (i == 0 || b.Topic != p.Blocks[i-1].Topic) && !strings.HasPrefix(b.Topic, "__") {
+		if len(p.Readers) < blockedMax && (i == 0 || b.Topic != p.Blocks[i-1].Topic) && !isInternal(b.Topic) {
 			p.Readers = append(p.Readers, readersOf(groups(), b.Topic))
 		}
 	}

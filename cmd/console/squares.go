@@ -27,7 +27,7 @@ func inOverviewOrder(byName []past.TopicSummary) []past.TopicSummary {
 		if _, health := t.Worst(); len(byName) > overviewTopics {
 			n = -2 * int(health)
 		}
-		if strings.HasPrefix(t.Name, "__") {
+		if isInternal(t.Name) {
 			n++
 		}
 		return n

@@ -37,7 +37,7 @@ const wide, narrow = 1360, 520
 // security policy, and requests to another host.
 type tab struct {
 	t   *testing.T
-	ctx context.Context
+	ctx context.Context //nolint:containedctx // chromedp identifies a tab by its context
 	// origin is the console's URL, without a path.
 	origin string
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/config"
@@ -271,11 +270,4 @@ func (f *finder) withAdmin(cmd *cobra.Command, do func(context.Context, *inspect
 		return inspect.Result[any]{Warnings: warnings}, err
 	})
 	return err
-}
-
-// kafkaReads is like withAdmin, but first lets the brokers catch up with the active controller.
-func (f *finder) kafkaReads(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
-	return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
-		return admin.ReadCurrent(ctx, func() error { return do(ctx, admin.Client) })
-	})
 }
