@@ -62,7 +62,7 @@ func timelineOf(r *request) *timeline {
 	marks := m.Marks(past.Window{From: w.from, To: w.to, Buckets: timelineBuckets})
 	at := func(offset any) string { return r.with("at", offset, "before", "") }
 	t := &timeline{
-		Moment: m, Last: m.Changes(past.Query{Limit: 1, ChangesMax: 1}).Events,
+		Moment: m, Last: m.Changes(past.Query{UntilGap: true, Limit: 1, ChangesMax: 1}).Events,
 		Now: at(""), Path: r.URL.EscapedPath(), Parameters: changed(r.query, "at", "", "before", ""),
 		Lanes: past.Lanes, Marks: drawMarks(r, marks.Marks), Ticks: w.ticks(), Zooms: zoomLinks(r),
 		FromMs: w.from.UnixMilli(), ToMs: w.to.UnixMilli(), AtMs: w.to.UnixMilli(), Open: w.open, Cursor: 100,
@@ -76,7 +76,7 @@ func timelineOf(r *request) *timeline {
 	if m.Next >= 0 {
 		t.Later = at(m.Next)
 	}
-	if m.NextTime.Sub(m.Time) >= time.Second {
+	if !m.GapFollows && m.NextTime.Sub(m.Time) >= time.Second {
 		t.Until = clock(m.NextTime)
 	}
 	for _, g := range marks.Gaps {

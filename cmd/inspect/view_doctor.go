@@ -151,7 +151,7 @@ func (v *View) Explain(m *past.Moment, q Question) ([]explain.Explanation, error
 
 // eventsOf returns the newest events of a subject, oldest first.
 func eventsOf(m *past.Moment, s past.Subject, changesMax int) (list []*quorumv1.HistoryEvent) {
-	for _, e := range slices.Backward(m.Changes(past.Query{Subject: s, Limit: storyEvents, ChangesMax: changesMax}).Events) {
+	for _, e := range slices.Backward(m.Changes(past.Query{Subject: s, UntilGap: true, Limit: storyEvents, ChangesMax: changesMax}).Events) {
 		list = append(list, e.Detail)
 	}
 	return list

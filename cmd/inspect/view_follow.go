@@ -46,7 +46,7 @@ func (v *View) follow(ctx context.Context) {
 		if err == nil {
 			err = v.cluster.quorum.Follow(attempt, client.FollowConfig{
 				Name: "skiff console", Public: true, StopOnDenial: true,
-				Position: v.position, Snapshot: v.onSnapshot, Entry: v.onEntry, Beat: v.onBeat,
+				Position: v.position, Image: v.image, Snapshot: v.onSnapshot, Entry: v.onEntry, Beat: v.onBeat,
 			})
 		}
 		if attempt.Err() == nil {
@@ -77,11 +77,18 @@ func (v *View) position() (fsm.LineageID, int64) {
 	return img.Lineage().ID, img.NextOffset()
 }
 
+// image lets a node notice that its disks were rolled back. It then sends a snapshot instead of entries that do not fit.
+func (v *View) image() *fsm.Image {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.timeline.Image()
+}
+
 func (v *View) onSnapshot(img *fsm.Image) error {
 	return v.build(func(b *past.Builder) error {
 		b.Begin(img)
 		v.update(func() bool {
-			v.stream.fresh, v.status.Loading = false, true
+			v.stream.fresh, v.status.Loading, v.old = false, true, nil
 			wake(v.load)
 			return false
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -18,6 +19,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -259,6 +262,47 @@ func TestViewFollowsARestoreAndAnotherCluster(t *testing.T) {
 			t.Errorf("the pinned view shows cluster %s", id)
 		}
 	})
+}
+
+// A quorum with older disks uses the same metadata offsets again.
+func TestViewDoesNotContinueInARolledBackQuorum(t *testing.T) {
+	t.Parallel()
+	for _, changes := range []int{1, 3} { // the quorum reaches the offset of the View, or passes it
+		synctest.Test(t, func(t *testing.T) {
+			c := brokerdtest.New(t, 1, 0, nil)
+			q, node, backup, tool := c.Quorum, c.Quorum.Nodes[0], t.TempDir(), c.Controller()
+			restartAndSet := func(key string, times int) {
+				q.Start(node)
+				awaitController(q)
+				for i := range times {
+					if _, err := tool.AlterConfigs(t.Context(), &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{
+						Type: int32(fsm.BrokerResource("").Type), Changes: []*controllerv1.ConfigChange{{
+							Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: new(fmt.Sprint(1_000_000 + i)),
+						}},
+					}}}); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			q.Crash(node)
+			if err := os.CopyFS(backup, os.DirFS(node.Dir)); err != nil {
+				t.Fatal(err)
+			}
+			restartAndSet("log.retention.ms", 1)
+			cfg := configOf(q)
+			cfg.Dial = q.Net.Host("console").Dial
+			v := startView(t, cfg, past.Limits{})
+			awaitCurrent(t, v, c)
+			q.Net.Partition("console", node.Name)
+			q.Crash(node)
+			node.Dir = backup
+			restartAndSet("log.retention.bytes", changes)
+			q.Net.Rejoin("console", node.Name)
+			if gaps := awaitCurrent(t, v, c).Marks(past.Window{}).Gaps; changes > 1 && (len(gaps) != 1 || !strings.Contains(gaps[0].Reason, "rolled back")) {
+				t.Errorf("gaps: %+v", gaps)
+			}
+		})
+	}
 }
 
 // A node sends a snapshot if the entries that the View has missed are no longer in its feed.

@@ -136,6 +136,8 @@ func (f *follower) run(ctx context.Context) error {
 		case modeStream:
 			if err = f.checkNotDiverged(ctx); err == nil {
 				err = f.stream(ctx)
+			} else if f.public && ctx.Err() == nil { // no recovery needs its copy
+				f.unchecked, err = nil, f.sendSnapshot(ctx)
 			}
 		case modeSnapshot:
 			err = f.sendSnapshot(ctx)

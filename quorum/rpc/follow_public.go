@@ -21,7 +21,6 @@ import (
 const maxPublicFollowers = 16
 
 func newPublicService(d Deps) *metadataService {
-	d.HasDiverged = nil // only the position of a broker is evidence of a rollback
 	return &metadataService{Deps: d, public: true, slots: make(chan struct{}, maxPublicFollowers), historyReaders: make(chan struct{}, historyReadersMax)}
 }
 

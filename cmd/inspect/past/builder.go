@@ -44,9 +44,10 @@ type block struct {
 	flags stepFlags
 }
 
-// continues reports whether b starts where previous ends.
+// continues reports whether b starts where previous ends. After a rollback of the quorum's disks, only the time differs.
 func (b *block) continues(previous *block) bool {
-	return b.base.NextOffset() == previous.end.NextOffset() && b.base.Lineage().ID == previous.end.Lineage().ID
+	base, end := b.base, previous.end
+	return base.NextOffset() == end.NextOffset() && base.Lineage().ID == end.Lineage().ID && base.LastBatchTimeMs() == end.LastBatchTimeMs()
 }
 
 // Builder collects the history from the streams of the quorum. It is not safe for concurrent use.

@@ -85,6 +85,30 @@ func TestFillTakesOnlyBlocksThatFit(t *testing.T) {
 	}
 }
 
+func TestAGapIsNotShownAsTheMomentBeforeIt(t *testing.T) {
+	w := newWorld(t, Limits{BlockRecords: 1})
+	w.create("orders", 1)
+	last := w.at(w.add("broker", "isr_altered", w.isr("orders", 0, 1, 2)))
+	inside := w.at(w.add("broker", "isr_altered", w.isr("orders", 0, 1)))
+	first := w.at(w.add("broker", "isr_altered", w.isr("orders", 0, 1, 3)))
+	older := *w.Builder
+	older.blocks = slices.Clone(older.blocks[:len(older.blocks)-2])
+	older.Begin(first.Image)
+	timeline := older.Timeline()
+	if m, err := timeline.AtTime(inside.Time); !errors.Is(err, ErrNotHeld) {
+		t.Errorf("a time in the gap has the moment %+v, %v", m, err)
+	}
+	m, err := timeline.AtTime(last.Time)
+	if err != nil || m.Offset != last.Offset || !m.GapFollows || last.GapFollows || len(m.Why(Topic("orders"), 9)) != 2 {
+		t.Fatalf("the moment before the gap: %+v, %v", m, err)
+	}
+	for _, m := range []*Moment{timeline.Of(inside.Image), timeline.Now()} {
+		if why := m.Why(Topic("orders"), 9); len(why) > 0 {
+			t.Errorf("the cause of moment %d lies before the gap: %v", m.Offset, why)
+		}
+	}
+}
+
 func TestAnOffsetNamesOneMoment(t *testing.T) {
 	w := newWorld(t, Limits{})
 	e := w.entry("User:bob", "x", record(nil))

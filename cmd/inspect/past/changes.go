@@ -72,6 +72,8 @@ type Query struct {
 	Failures bool
 	// Before excludes the events from this offset on, unless it is 0.
 	Before int64
+	// UntilGap excludes the events before the last gap. They cannot be named as causes, because the gap may hide a later one.
+	UntilGap bool
 	// Limit is the number of events: 50 by default, and at most 200.
 	Limit int
 	// ChangesMax limits the changes in each Event.Detail. The default is 5.
@@ -93,7 +95,7 @@ func (m *Moment) Changes(q Query) Page {
 		until = min(until, q.Before-1)
 	}
 	page := Page{Events: []Event{}}
-	for s := range m.timeline.backward(until, f.Subject.needed) {
+	for s := range m.timeline.backward(until, f.Subject.needed, q.UntilGap) {
 		if !f.mayMatch(s) {
 			continue
 		}
@@ -109,9 +111,9 @@ func (m *Moment) Changes(q Query) Page {
 	return page
 }
 
-// Why returns the newest events of a subject up to the moment, oldest first. limit is as in [Query].
+// Why returns the newest events of a subject between the last gap and the moment, oldest first. limit is as in [Query].
 func (m *Moment) Why(s Subject, limit int) []Event {
-	events := m.Changes(Query{Subject: s, Limit: limit}).Events
+	events := m.Changes(Query{Subject: s, UntilGap: true, Limit: limit}).Events
 	slices.Reverse(events)
 	return events
 }

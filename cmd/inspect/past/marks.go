@@ -49,7 +49,7 @@ type GapKind string
 const (
 	// GapMissing is a range that no quorum node has sent.
 	GapMissing GapKind = "missing"
-	// GapLineage is the start of a lineage after a restore or a recovery.
+	// GapLineage is the start of a lineage after a restore or a recovery, or a rollback of the quorum's disks.
 	GapLineage GapKind = "lineage"
 	// GapStart is the start of the time line, if the cluster is older.
 	GapStart GapKind = "start"
@@ -105,7 +105,7 @@ func (t *Timeline) marksIn(w Window) []Mark {
 	from, to := w.From.UnixMilli(), w.To.UnixMilli()
 	perMs := float64(w.Buckets) / float64(to-from+1)
 	tallies := make([]tally, len(Lanes)*w.Buckets)
-	for s := range t.backward(t.Image().AppliedOffset(), 0) {
+	for s := range t.backward(t.Image().AppliedOffset(), 0, false) {
 		if s.timeMs < from || s.timeMs > to {
 			continue
 		}
@@ -154,6 +154,8 @@ func (t *Timeline) gapBefore(i int) (Gap, bool) {
 		g.Kind, g.Reason = GapLineage, fmt.Sprintf("the quorum was restored or recovered, and lineage %d starts here", lineage.ID.Number)
 	case i == 0:
 		g.Kind, g.Reason = GapStart, fmt.Sprintf("the time line starts at metadata offset %d; `skiff history --until %d` may have older changes", g.To.Offset, g.To.Offset)
+	case g.From.Offset == g.To.Offset:
+		g.Kind, g.Reason = GapLineage, "the quorum's disks were rolled back, and it has lost some of the earlier changes"
 	default:
 		g.Kind, g.Reason = GapMissing, fmt.Sprintf("no quorum node has sent the changes from metadata offset %d to %d", g.From.Offset+1, g.To.Offset)
 	}

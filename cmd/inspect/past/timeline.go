@@ -57,6 +57,8 @@ type Moment struct {
 	Next     int64 `json:"next"`
 	// NextTime is the time of the change at Next, or zero.
 	NextTime time.Time `json:"next_time,omitzero"`
+	// GapFollows is set if a gap lies before Next, so the moment may have ended before NextTime.
+	GapFollows bool `json:"gap_follows,omitempty"`
 	// Oldest and Newest are the ends of the time line.
 	Oldest Point `json:"oldest"`
 	Newest Point `json:"newest"`
@@ -104,9 +106,16 @@ func (t *Timeline) At(offset int64) (*Moment, error) {
 // AtTime returns the moment after the last change at or before a time.
 func (t *Timeline) AtTime(at time.Time) (*Moment, error) {
 	for i := len(t.blocks) - 1; i >= 0; i-- {
-		if b := &t.blocks[i]; !b.start().Time.After(at) {
-			return t.after(b, sort.Search(len(b.steps), func(i int) bool { return b.steps[i].timeMs > at.UnixMilli() }))
+		b := &t.blocks[i]
+		if b.start().Time.After(at) {
+			continue
 		}
+		if i+1 < len(t.blocks) && at.UnixMilli() > b.end.LastBatchTimeMs() {
+			if gap, _ := t.gapBefore(i + 1); gap.Kind == GapMissing {
+				return nil, ErrNotHeld
+			}
+		}
+		return t.after(b, sort.Search(len(b.steps), func(i int) bool { return b.steps[i].timeMs > at.UnixMilli() }))
 	}
 	if first := t.blocks[0].base; first.AppliedOffset() == 0 { // the time precedes the cluster
 		return t.Of(first), nil
@@ -156,9 +165,10 @@ func fold(img *fsm.Image, steps []step) (_ *fsm.Image, err error) {
 
 // Of returns the moment of a public image. The image may come from outside the timeline.
 func (t *Timeline) Of(img *fsm.Image) *Moment {
-	p, next := pointOf(img), t.next(img.AppliedOffset())
+	p := pointOf(img)
+	next, gap := t.next(p.Offset)
 	m := &Moment{
-		Image: img, Offset: p.Offset, Time: p.Time, Previous: t.previous(p.Offset), Next: next.Offset, NextTime: next.Time,
+		Image: img, Offset: p.Offset, Time: p.Time, Previous: t.previous(p.Offset), Next: next.Offset, NextTime: next.Time, GapFollows: gap,
 		Oldest: t.blocks[0].start(), Newest: pointOf(t.Image()), timeline: t,
 	}
 	for i := range t.blocks {
@@ -193,28 +203,31 @@ func (t *Timeline) previous(offset int64) int64 {
 	return -1
 }
 
-// next returns the first stop after the offset. Without one, the result has the offset -1.
-func (t *Timeline) next(offset int64) Point {
+// next returns the first stop after the offset, and whether it follows a gap. Without one, the result has the offset -1.
+func (t *Timeline) next(offset int64) (_ Point, gap bool) {
 	for i := range t.blocks {
 		b := &t.blocks[i]
 		if t.startsRun(i) && b.base.AppliedOffset() > offset {
-			return b.start()
+			return b.start(), true
 		}
 		for n := b.upTo(offset); n < len(b.steps); n++ {
 			if s := &b.steps[n]; !s.is(hidden) {
-				return Point{s.last, timeOf(s.timeMs)}
+				return Point{s.last, timeOf(s.timeMs)}, false
 			}
 		}
 	}
-	return Point{Offset: -1}
+	return Point{Offset: -1}, false
 }
 
 // backward yields the changes that end at or before the offset, newest first. It skips the blocks in which no
-// step has the needed flag, which may be 0.
-func (t *Timeline) backward(offset int64, needed stepFlags) iter.Seq[*step] {
+// step has the needed flag, which may be 0. With untilGap, it ends at the first gap.
+func (t *Timeline) backward(offset int64, needed stepFlags, untilGap bool) iter.Seq[*step] {
 	return func(yield func(*step) bool) {
 		for i := len(t.blocks) - 1; i >= 0; i-- {
 			b := &t.blocks[i]
+			if untilGap && i+1 < len(t.blocks) && t.startsRun(i+1) && offset > b.end.AppliedOffset() {
+				return
+			}
 			for n := b.upTo(offset) - 1; n >= 0 && b.flags&needed == needed; n-- {
 				if s := &b.steps[n]; !s.is(hidden) && !yield(s) {
 					return

@@ -25,7 +25,7 @@ const (
 // FollowPublicRequest opens a stream of the public metadata.
 type FollowPublicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// position of the follower. The node does not check whether its log has diverged.
+	// position of the follower. If its log has diverged, the node sends a snapshot.
 	Position      *FollowRequest `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
