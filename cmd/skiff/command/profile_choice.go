@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -61,6 +62,12 @@ func (f *finder) checkProfile() error {
 }
 
 func (f *finder) chooseProfile(cmd *cobra.Command) (profileChoice, error) {
+	for _, name := range []string{"profile", "controllers", "bootstrap-server", "config"} {
+		// An unset variable in a script must not select the current profile.
+		if flag := cmd.Flags().Lookup(name); flag != nil && flag.Changed && strings.Trim(flag.Value.String(), "[]") == "" {
+			return profileChoice{}, exit.Usage("give it a value, or omit it", "--%s is empty", name)
+		}
+	}
 	named := len(f.bootstrap) > 0 || len(f.controllers) > 0 || f.config != "" || f.dataFlag()
 	fromEnv := os.Getenv(profileVariable)
 	switch nodes := nodesFlag(cmd); {

@@ -112,6 +112,10 @@ func TestAddressesAndCredentialsComeFromTheSamePlace(t *testing.T) {
 		{args: "--voters 1@v:1", want: "not using profile prod, because --voters names the nodes; pass --profile prod to use it\n[] plaintext\n"},
 		{args: "--voters 1@v:1 --profile prod", want: prod},
 		{args: "--profile prod --controllers f:1", want: "[] plaintext\nError: --profile cannot be combined"},
+		{args: "--profile=", want: "[] plaintext\nError: --profile is empty"},
+		{args: "--bootstrap-server=", want: "[] plaintext\nError: --bootstrap-server is empty"},
+		{args: "--controllers=", want: "[] plaintext\nError: --controllers is empty"},
+		{args: "--config=", want: "[] plaintext\nError: --config is empty"},
 		{env: "SKIFF_PROFILE=prod SKIFF_DATA=d", want: "[] plaintext\nError: both SKIFF_PROFILE and SKIFF_DATA"},
 		{env: "SKIFF_PROFILE=gone", local: true, want: "[] plaintext\nError: there is no profile \"gone\""},
 	} {
