@@ -2,12 +2,14 @@ package pipe
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -104,11 +106,15 @@ func (c *consumer) plan(ctx context.Context) ([]records.Span, error) {
 	if err != nil {
 		return nil, err
 	}
+	committed, err := c.committed(ctx) // before the extents, because other members advance
+	if err != nil {
+		return nil, err
+	}
 	extents, err := c.topic.Extents(ctx, partitions, records.ReadUncommitted)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.topic.CheckOffset(extents, c.From); err != nil {
+	if err := cmp.Or(c.topic.CheckOffset(extents, c.From), c.checkCommitted(extents, committed)); err != nil {
 		return nil, err
 	}
 	visible := extents
@@ -138,6 +144,29 @@ func (c *consumer) plan(ctx context.Context) ([]records.Span, error) {
 		}
 	}
 	return spans, nil
+}
+
+// committed returns the offsets of the group, if there is one.
+func (c *consumer) committed(ctx context.Context) (map[int32]kadm.OffsetResponse, error) {
+	if c.Group == "" {
+		return nil, nil
+	}
+	offsets, err := c.topic.Admin.FetchOffsets(ctx, c.Group)
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, nil
+	}
+	return offsets[c.topic.Name], records.Failure("group "+c.Group, err)
+}
+
+// checkCommitted refuses an offset beyond the end. The group would miss the records that are written up to it.
+func (c *consumer) checkCommitted(extents []records.Span, committed map[int32]kadm.OffsetResponse) error {
+	for _, e := range extents {
+		if at := committed[e.Partition].At; at > e.To {
+			return exit.Failed("choose where it continues with `skiff group reset`", "group %s has committed offset %d, but %s ends at %d",
+				c.Group, at, c.topic.PartitionName(e.Partition), e.To)
+		}
+	}
+	return nil
 }
 
 func (c *consumer) clientOptions() []kgo.Opt {
@@ -191,6 +220,7 @@ func (c *consumer) step(ctx context.Context) (moved bool, err error) {
 func (c *consumer) write(ctx context.Context, p kgo.FetchTopicPartition, reached map[int32]int64) error {
 	span := c.cursors.span(p.Partition)
 	next := span.From
+	c.warnDeleted(span, min(p.LogStartOffset, p.Records[0].Offset))
 	for _, r := range p.Records {
 		if c.full() {
 			break
@@ -214,6 +244,13 @@ func (c *consumer) write(ctx context.Context, p kgo.FetchTopicPartition, reached
 		reached[p.Partition] = next
 	}
 	return nil
+}
+
+// warnDeleted reports the offsets of a span that lie before the start of the partition. franz-go skips them silently.
+func (c *consumer) warnDeleted(s records.Span, start int64) {
+	if end := min(start, s.To); end > s.From {
+		c.Warn(fmt.Sprintf("offsets %d to %d of %s were deleted before they were read", s.From, end-1, c.topic.PartitionName(s.Partition)))
+	}
 }
 
 // check returns the first error of a poll that franz-go does not recover from.
@@ -246,6 +283,11 @@ func (c *consumer) skipHidden(ctx context.Context, reached map[int32]int64) erro
 		if err != nil || next < s.To {
 			return err // the consumer has records to fetch; the other partitions get their turn later
 		}
+		extents, err := c.topic.Extents(ctx, []int32{s.Partition}, records.ReadUncommitted)
+		if err != nil {
+			return err
+		}
+		c.warnDeleted(s, extents[0].From)
 		reached[s.Partition] = next
 	}
 	return nil

@@ -45,7 +45,7 @@ type Source func() (*kgo.Record, error)
 
 // Open returns the records of a stream.
 func (in Input) Open(r io.Reader) (Source, error) {
-	limited := &io.LimitedReader{R: r}
+	limited := &io.LimitedReader{R: lateEnd{r}}
 	next, err := in.parser(limited)
 	if err != nil {
 		return nil, err
@@ -70,6 +70,21 @@ func (in Input) Open(r io.Reader) (Source, error) {
 	}, nil
 }
 
+// endDelay is ample for a signal to reach Produce.
+const endDelay = 50 * time.Millisecond
+
+// lateEnd delays the end of a stream. Ctrl-C also kills the program that writes a pipe, perhaps in the middle of a record.
+// If that end arrived before the signal, Produce would write the partial record, and report success.
+type lateEnd struct{ io.Reader }
+
+func (r lateEnd) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if errors.Is(err, io.EOF) {
+		time.Sleep(endDelay)
+	}
+	return n, err
+}
+
 func (in Input) parser(r io.Reader) (Source, error) {
 	switch in.Format {
 	case Lines:
@@ -83,7 +98,13 @@ func (in Input) parser(r io.Reader) (Source, error) {
 	if err := checkLayout(in.Format, err); err != nil {
 		return nil, err
 	}
-	return reader.ReadRecord, nil
+	return func() (*kgo.Record, error) {
+		record, err := reader.ReadRecord()
+		if err == nil && record.Value == nil {
+			record.Value = []byte{} // franz-go reads an empty value as a tombstone
+		}
+		return record, err
+	}, nil
 }
 
 // checkLayout explains the error of parsing a layout. A layout without a verb is a mistyped name.

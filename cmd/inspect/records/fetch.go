@@ -92,7 +92,7 @@ func (f fetcher) fetch(ctx context.Context, partition int32, offset int64) (foun
 		req, part := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 		part.Partition, part.FetchOffset, part.PartitionMaxBytes = partition, offset, f.bytes
 		req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = fetchWaitMs, 1, f.bytes, int8(f.isolation)
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: f.topic.Name, TopicID: f.topic.id, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: f.topic.Name, TopicID: f.topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 		resp, err := req.RequestWith(ctx, f.kafka.Broker(int(leader)))
 		if err != nil && strings.Contains(err.Error(), "invalid large response size") { // franz-go exports no error for it
 			return errBatchTooLarge

@@ -26,7 +26,7 @@ const retryPause = 100 * time.Millisecond
 type Topic struct {
 	Name  string
 	Admin *inspect.Admin
-	id    [16]byte
+	ID    [16]byte
 	// leaders has the leader of each partition, or -1.
 	leaders []int32
 }
@@ -63,7 +63,10 @@ func (t *Topic) refresh(ctx context.Context) error {
 		return err
 	}
 	if t.leaders == nil {
-		t.id, t.leaders = found.TopicID, make([]int32, len(found.Partitions))
+		t.ID, t.leaders = found.TopicID, make([]int32, len(found.Partitions))
+	}
+	if found.TopicID != t.ID {
+		return kerr.UnknownTopicOrPartition // the name belongs to a new topic
 	}
 	for _, p := range found.Partitions {
 		if p.Partition >= 0 && int(p.Partition) < len(t.leaders) {

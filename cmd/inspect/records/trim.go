@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -43,6 +44,9 @@ func (t *Topic) PlanTrim(ctx context.Context, named []int32, at Position) ([]Spa
 
 // checkDeletable lets a dry run fail as DeleteRecords would. A user who may not read the configs gets only the broker's error.
 func (t *Topic) checkDeletable(ctx context.Context) error {
+	if t.Name == fsm.OffsetsTopic || t.Name == fsm.TransactionsTopic {
+		return exit.Failed("the brokers compact it; `skiff group delete` removes the offsets of a group", "topic %s is internal, and cannot be trimmed", t.Name)
+	}
 	if policy := t.Config(ctx, "cleanup.policy"); policy != "" && !strings.Contains(policy, "delete") {
 		return exit.Failed("delete a key with `skiff topic produce NAME --key KEY --tombstones`, or set cleanup.policy=compact,delete",
 			"topic %s has cleanup.policy=%s, which does not allow deleting records by offset", t.Name, policy)

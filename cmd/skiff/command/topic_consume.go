@@ -31,7 +31,7 @@ from the end (-10), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 mi
           %d{go#RFC3339#} change the encoding
 
 With --schema-registry, Avro and Protobuf are printed as JSON. -o json keeps the original bytes, and
-adds key_decoded and value_decoded.
+adds key_decoded and value_decoded. --format raw ignores SKIFF_SCHEMA_REGISTRY.
 
 Control characters are escaped on a terminal, and unchanged in a pipe or a file.
 
@@ -55,12 +55,15 @@ func (f *finder) topicConsume() *cobra.Command {
   skiff topic consume orders --partition 3 --from 1200 -n 5 --format '%o:%k:%v\n'
   skiff topic consume orders --group readers -n 100`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := firstError(c.checkCombination(cmd, f.format), c.parse(time.Now())); err != nil {
+			if err := firstError(c.checkCombination(cmd, f.format), c.parse(cmd, time.Now())); err != nil {
 				return err
 			}
 			registry, err := openRegistry(c.registry)
 			if err != nil {
 				return err
+			}
+			if c.format == pipe.Raw && c.registry == "" {
+				registry = nil // a variable in the shell must not change the bytes of a copy
 			}
 			sink, err := pipe.Output{Format: c.format, Terminal: isTerminal(cmd.OutOrStdout()), Registry: registry}.Open(cmd.OutOrStdout())
 			if err != nil {
@@ -101,6 +104,8 @@ func (c *consumeFlags) checkCombination(cmd *cobra.Command, format output.Format
 		return exit.Usage("omit -n to print all records", "-n %d: the number must be at least 1", c.options.Limit)
 	case given("follow") && given("until"):
 		return exit.Usage("omit one of them; -n also ends --follow", "--follow cannot be combined with --until")
+	case given("group") && c.options.Group == "":
+		return exit.Usage("name a group, or omit the flag", "--group is empty")
 	case given("group") && given("partition"):
 		return exit.Usage("omit one of them", "--group cannot be combined with --partition, because the group assigns the partitions")
 	case given("group") && given("key"):
@@ -114,8 +119,8 @@ func (c *consumeFlags) checkCombination(cmd *cobra.Command, format output.Format
 }
 
 // parse completes the options.
-func (c *consumeFlags) parse(now time.Time) (err error) {
-	if c.key != "" {
+func (c *consumeFlags) parse(cmd *cobra.Command, now time.Time) (err error) {
+	if cmd.Flags().Changed("key") {
 		c.options.Key = []byte(c.key)
 	}
 	switch c.isolation {

@@ -24,7 +24,8 @@ const produceHelp = `Write the records of standard input to an existing topic, a
   other   a format string as in "skiff topic consume --help", such as '%k %v\n'
 
 The producer is idempotent and uses acks=all. A key selects the same partition as in Java's
-producer. If a record fails, the command stops and says how many records were written.`
+producer. If a record fails, the command stops and says how many records were written. They
+need not be the first ones of the input, because each partition has its own batches.`
 
 // produceFlags holds the flags of `skiff topic produce`.
 type produceFlags struct {
@@ -78,7 +79,7 @@ func (p *produceFlags) check(cmd *cobra.Command) error {
 	switch {
 	case !known:
 		return exit.Usage("use none, gzip, snappy, lz4 or zstd", "unknown compression %q", p.compression)
-	case p.input.KeySeparator != "" && (p.key != "" || p.input.Format != pipe.Lines):
+	case p.input.KeySeparator != "" && (cmd.Flags().Changed("key") || p.input.Format != pipe.Lines):
 		return exit.Usage(help, "--key-separator cannot be combined with --key or --format")
 	case p.keepPartition && p.input.Format != pipe.JSON:
 		return exit.Usage(help, "--keep-partition needs --format json")
@@ -92,7 +93,7 @@ func (p *produceFlags) check(cmd *cobra.Command) error {
 		p.options.Partition = pipe.ByKey
 	}
 	p.options.Compression, p.input.KeySeparator = codec, strings.ReplaceAll(p.input.KeySeparator, `\t`, "\t")
-	if p.key != "" {
+	if cmd.Flags().Changed("key") {
 		p.input.Key = []byte(p.key)
 	}
 	for _, header := range p.headers {

@@ -36,23 +36,29 @@ func withTopicTool(t *testing.T, brokers int, test func(*testing.T, topicTool)) 
 		test(t, topicTool{t, brokerdtest.New(t, 1, brokers, func(cfg *brokerd.Config) {
 			cfg.TransactionsTopic.Partitions, cfg.TransactionsTopic.Replicas = 1, 1
 		})})
+		time.Sleep(time.Second) // a failed produce leaves its input behind, which may be waiting
 	})
 }
 
 func (k topicTool) stream(ctx context.Context, in io.Reader, out io.Writer, args ...string) (code int, stderr string) {
+	var errs strings.Builder
+	code = k.streams(ctx, in, out, &errs, args...)
+	return code, errs.String()
+}
+
+func (k topicTool) streams(ctx context.Context, in io.Reader, out, errs io.Writer, args ...string) (code int) {
 	f := &finder{dial: k.Quorum.Net.Host("tool").Dial, timeout: 10 * time.Second, format: output.Table}
 	for _, b := range k.Brokers {
 		f.bootstrap = append(f.bootstrap, b.Name+":9092")
 	}
-	var errs strings.Builder
 	cmd := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
 	cmd.PersistentFlags().VarP(&f.format, "output", "o", "")
 	cmd.AddCommand(f.topicProduce(), f.topicConsume(), f.topicTrim())
 	cmd.SetArgs(args)
 	cmd.SetIn(in)
 	cmd.SetOut(out)
-	cmd.SetErr(&errs)
-	return config.Report(&errs, "skiff", cmd.ExecuteContext(ctx)), errs.String()
+	cmd.SetErr(errs)
+	return config.Report(errs, "skiff", cmd.ExecuteContext(ctx))
 }
 
 // run runs a command that must succeed, and returns its output.

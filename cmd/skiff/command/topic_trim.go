@@ -29,6 +29,8 @@ type trim struct {
 	topic, before string
 	partitions    []int32
 	yes, dryRun   bool
+	// id is set by planTrim.
+	id [16]byte
 }
 
 func (f *finder) topicTrim() *cobra.Command {
@@ -46,7 +48,7 @@ may describe.`,
 		Example: "  skiff topic trim orders --before 24h --dry-run\n  skiff topic trim orders --partition 3 --before 1200",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t.topic = args[0]
-			spans, err := f.planTrim(cmd, t)
+			spans, err := f.planTrim(cmd, &t)
 			if err != nil {
 				return err
 			}
@@ -69,7 +71,7 @@ may describe.`,
 }
 
 // planTrim returns the offsets to delete, and prints the warnings. Records that arrive during the prompt are kept.
-func (f *finder) planTrim(cmd *cobra.Command, t trim) (spans []records.Span, _ error) {
+func (f *finder) planTrim(cmd *cobra.Command, t *trim) (spans []records.Span, _ error) {
 	if t.before == "" {
 		return nil, exit.Usage("pass --before with an offset or a time", "missing --before")
 	}
@@ -86,6 +88,7 @@ func (f *finder) planTrim(cmd *cobra.Command, t trim) (spans []records.Span, _ e
 		if err != nil {
 			return err
 		}
+		t.id = topic.ID
 		if at.Kind == records.AtOffset && len(t.partitions) == 0 && topic.Partitions() > 1 {
 			return exit.Usage("pass --partition, or a time", "topic %s has %d partitions, and each has its own offsets", t.topic, topic.Partitions())
 		}
@@ -107,6 +110,9 @@ func (f *finder) trim(ctx context.Context, cmd *cobra.Command, admin *inspect.Ad
 	} else if t.dryRun {
 		fmt.Fprintln(f.stderr, "nothing was changed")
 	} else {
+		if err := t.checkSameTopic(ctx, admin); err != nil {
+			return err
+		}
 		offsets := kadm.Offsets{}
 		for _, s := range spans {
 			offsets.AddOffset(t.topic, s.Partition, s.To, -1)
@@ -129,4 +135,13 @@ func (f *finder) trim(ctx context.Context, cmd *cobra.Command, admin *inspect.Ad
 		table.Add(t.topic, s.Partition, s.From, s.To, s.To-s.From)
 	}
 	return failed.report(cmd.OutOrStdout(), f.format, done, table)
+}
+
+// checkSameTopic is needed because DeleteRecords has only the name, and the prompt can stay open for hours.
+func (t trim) checkSameTopic(ctx context.Context, admin *inspect.Admin) error {
+	topic, err := records.Open(ctx, admin, t.topic)
+	if err == nil && topic.ID != t.id {
+		return exit.Failed("nothing was changed; run the command again", "topic %s was deleted and created again meanwhile", t.topic)
+	}
+	return err
 }
