@@ -315,8 +315,10 @@ func TestViewFillsWhatItMissed(t *testing.T) {
 			v := startView(t, configOf(q), past.Limits{})
 			before := awaitCurrent(t, v, c)
 			q.Net.Partition("tool", node.Name)
+			missedAt := TimeText(time.Now().Add(500 * time.Millisecond).UnixMilli())
 			for i := range 10 {
 				c.CreateTopic(fmt.Sprint("missed", i), 1, 1, nil)
+				time.Sleep(100 * time.Millisecond)
 			}
 			time.Sleep(10 * time.Second) // the node takes a snapshot, and starts from it
 			q.Crash(node)
@@ -331,8 +333,10 @@ func TestViewFillsWhatItMissed(t *testing.T) {
 			if missed := len(now.Changes(past.Query{Text: "missed"}).Events); !slices.Equal(gaps, want) || (missed == 10) != (want == nil) || v.Status().LoadError != "" {
 				t.Errorf("history of %d bytes: gaps %v, %d changes, status %+v", historyBytes, gaps, missed, v.Status())
 			}
-			if _, err := v.At(t.Context(), fmt.Sprint(before.Offset+3)); (err == nil) != (want == nil) {
-				t.Errorf("history of %d bytes: a missed moment: %v", historyBytes, err)
+			for _, moment := range []string{fmt.Sprint(before.Offset + 3), missedAt} {
+				if _, err := v.At(t.Context(), moment); (err == nil) != (want == nil) {
+					t.Errorf("history of %d bytes: the missed moment %s: %v", historyBytes, moment, err)
+				}
 			}
 		})
 	}
