@@ -233,7 +233,12 @@ func (w *changeWalk) topic(was, is UUID) {
 	}
 }
 
-func topicWords(t *Topic) string { return fmt.Sprintf("id %s, %d partitions", t.id, t.count) }
+func topicWords(t *Topic) string {
+	if t.count == 1 {
+		return fmt.Sprintf("id %s, 1 partition", t.id)
+	}
+	return fmt.Sprintf("id %s, %d partitions", t.id, t.count)
+}
 
 func (p *Partition) words() words {
 	if p == nil {

@@ -170,7 +170,7 @@ func TestChangesSayWhatDiffers(t *testing.T) {
 		"topic a: partitions: 3 -> 4",
 		"partition a-0: leader epoch: 0 -> 1", "partition a-0: partition epoch: 1 -> 2", "partition a-0: isr: [2 1] -> [1]",
 		"partition a-3: new: leader 2, leader epoch 0, partition epoch 0, replicas [2], isr [2]",
-		"topic b.b: gone: id AAAAAAAAAAAAAAAAAAAACw, 1 partitions",
+		"topic b.b: gone: id AAAAAAAAAAAAAAAAAAAACw, 1 partition",
 		`config topic a: retention.ms: "1" -> "2"`,
 		`config cluster: min.insync.replicas: "2" -> none`,
 		"quota user ann: producer_byte_rate: none -> 10",

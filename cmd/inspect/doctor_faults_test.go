@@ -327,7 +327,7 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 		if len(report.Problems) == 0 {
 			t.Fatal(report, c.Describe())
 		}
-		checkCause(t, report.Problems[len(report.Problems)-1:], ProblemReassignment, fmt.Sprintf("1 partitions to broker %d makes no progress", target))
+		checkCause(t, report.Problems[len(report.Problems)-1:], ProblemReassignment, fmt.Sprintf("1 partition to broker %d makes no progress", target))
 	})
 }
 

@@ -181,7 +181,7 @@ func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Problem {
 
 // stalledMove returns a problem if the reassignments to a broker make no progress.
 func (s *brokerSurvey) stalledMove(id int32, set partitionTally) *Problem {
-	cause := fmt.Sprintf("the reassignment of %d partitions to broker %d makes no progress, for example %s", set.count, id, set.example)
+	cause := fmt.Sprintf("the reassignment of %s to broker %d makes no progress, for example %s", human.Count(set.count, "partition"), id, set.example)
 	cancel := "; or return to the old replicas: skiff reassign cancel " + set.example
 	switch b := s.broker(id); {
 	case b == nil || b.Fenced:

@@ -63,7 +63,7 @@ func (g *growth) reason() *metadatav1.Reason {
 		back = fmt.Sprintf(", %d of them recovered from logs on the brokers", g.returned)
 	}
 	if len(g.names) == 1 {
-		return reason("partitions_created", "topic %s got %d more partitions%s", g.names[0], len(g.records), back)
+		return reason("partitions_created", "topic %s got %s%s", g.names[0], counted(len(g.records), "more partition"), back)
 	}
 	return reason("partitions_created", "%d topics got %d more partitions%s", len(g.names), len(g.records), back)
 }

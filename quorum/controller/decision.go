@@ -54,6 +54,14 @@ func reason(code, format string, args ...any) *metadatav1.Reason {
 	return &metadatav1.Reason{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
+// counted returns for example "1 partition" or "3 partitions".
+func counted(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}
+
 // emptyBatch returns a batch with only its header. Batch times never decrease, even if the clock goes back, so the
 // history can be searched by time.
 func (e *Env) emptyBatch(img *fsm.Image, why *metadatav1.Reason) *metadatav1.Batch {

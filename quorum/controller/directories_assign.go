@@ -36,7 +36,7 @@ func AssignReplicas(img *fsm.Image, env *Env, req *controllerv1.AssignReplicasRe
 			records = append(records, changeRecord(rec))
 		}
 	}
-	why := reason("replicas_assigned", "broker %d reported the log directories of %d replicas", b.ID, len(records))
+	why := reason("replicas_assigned", "broker %d reported the log directories of %s", b.ID, counted(len(records), "replica"))
 	return Decision[*controllerv1.AssignReplicasResponse]{Batches: env.batches(img, why, records), Reply: reply}
 }
 

@@ -285,7 +285,7 @@ func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*con
 	return Decision[*controllerv1.ReportInventoryResponse]{
 		Batches: append(
 			env.batches(img, reason("late_inventory", "broker %d reported its logs after leaders were elected without it", b.ID), late),
-			env.batches(img, reason("replicas_rejoined", "broker %d reported that %d partitions were reassigned after the restored snapshot", b.ID, len(moved)), moved)...),
+			env.batches(img, reason("replicas_rejoined", "broker %d reported the reassignment of %s after the restored snapshot", b.ID, counted(len(moved), "partition")), moved)...),
 		Reply:  &controllerv1.ReportInventoryResponse{Replicas: int32(r.Len())}, //nolint:gosec // maxReportReplicas bounds it
 		Update: func(s *SoftState) { s.Inventories.Report(r.pruned(img)) },
 	}

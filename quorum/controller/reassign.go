@@ -55,9 +55,9 @@ type moving struct {
 func (m *moving) reason() *metadatav1.Reason {
 	switch {
 	case m.cancelled == 0:
-		return reason("reassignment_started", "reassignment of %d partitions was requested", m.started)
+		return reason("reassignment_started", "reassignment of %s was requested", counted(m.started, "partition"))
 	case m.started == 0:
-		return reason("reassignment_cancelled", "reassignment of %d partitions was cancelled", m.cancelled)
+		return reason("reassignment_cancelled", "reassignment of %s was cancelled", counted(m.cancelled, "partition"))
 	}
 	return reason("reassignment_started", "%d reassignments were started and %d were cancelled", m.started, m.cancelled)
 }

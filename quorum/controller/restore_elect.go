@@ -196,7 +196,7 @@ func ElectFromInventories(img *fsm.Image, env *Env) Decision[bool] {
 		records = append(records, b.elect(img)...)
 	}
 	return Decision[bool]{Reply: more, Batches: append(
-		env.batches(img, reason("inventories_complete", "all replicas of %d partitions have reported their logs", len(records)), records),
+		env.batches(img, reason("inventories_complete", "all replicas of %s have reported their logs", counted(len(records), "partition")), records),
 		env.batches(img, reason("replicas_rejoined", "%d partitions have longer logs on brokers outside their replica lists", len(rejoined)), rejoined)...)}
 }
 

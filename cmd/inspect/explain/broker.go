@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -67,7 +68,7 @@ func (e *Explanation) soleCopies(f Facts, id int32) {
 	if n == 0 {
 		return
 	}
-	e.because("broker %d has the only complete copy of %d partitions, including %s, so it cannot start with an empty disk", id, n, first)
+	e.because("broker %d has the only complete copy of %s, including %s, so it cannot start with an empty disk", id, human.Count(n, "partition"), first)
 	e.needs("start it with its log directories; if they are lost, accept the loss with `skiff broker unregister %d --keep-certificate` and start it empty", id)
 }
 

@@ -223,7 +223,7 @@ func TestABrokerThatAloneHasRecords(t *testing.T) {
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1) }))
 	c.fence(1, true, "its session ended", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(-1) }))
 	want(t, Broker(c.f, 1), false,
-		[]string{"its session ended", "broker 1 has the only complete copy of 1 partitions, including orders-0"},
+		[]string{"its session ended", "broker 1 has the only complete copy of 1 partition, including orders-0"},
 		[]string{"send heartbeats", "applied the metadata", "accept the loss with `skiff broker unregister 1 --keep-certificate`"})
 }
 
