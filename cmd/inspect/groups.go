@@ -57,7 +57,7 @@ func (m *GroupMonitor) List(ctx context.Context) (r Result[[]lag.Group], err err
 		if err != nil {
 			return err
 		}
-		a.warnings = append(a.warnings, leaderlessWarning(img, fsm.OffsetsTopic)...)
+		a.warnings = append(a.warnings, a.leaderlessWarning(ctx, img, fsm.OffsetsTopic)...)
 		for chunk := range slices.Chunk(groups, groupsPerRequest) {
 			a.describeGroups(ctx, chunk)
 			a.readCommitted(ctx, chunk)
@@ -83,17 +83,22 @@ func (m *GroupMonitor) List(ctx context.Context) (r Result[[]lag.Group], err err
 }
 
 // leaderlessWarning warns if a partition of a coordinator's topic has no leader, because no broker lists its ids then.
-// img may be nil.
-func leaderlessWarning(img *fsm.Image, topic string) []string {
+// If img is nil, it asks a broker, which needs Describe on the topic.
+func (a *Admin) leaderlessWarning(ctx context.Context, img *fsm.Image, topic string) []string {
+	var leaders []int32
 	if img == nil {
-		return nil
-	}
-	if t, exists := img.TopicByName(topic); exists {
-		for n, p := range t.Partitions() {
-			if p.Leader == fsm.NoLeader {
-				return []string{fmt.Sprintf("the list may be incomplete: %s-%d has no leader", topic, n)}
-			}
+		resp, err := a.metadataOf(ctx, []string{topic})
+		if err != nil {
+			return []string{fmt.Sprintf("the list may be incomplete: cannot read the leaders of %s: %v", topic, err)}
 		}
+		leaders = leadersIn(resp)[topic].leaders
+	} else if t, exists := img.TopicByName(topic); exists {
+		for _, p := range t.Partitions() {
+			leaders = append(leaders, p.Leader)
+		}
+	}
+	if n := slices.Index(leaders, fsm.NoLeader); n >= 0 {
+		return []string{fmt.Sprintf("the list may be incomplete: %s-%d has no leader", topic, n)}
 	}
 	return nil
 }

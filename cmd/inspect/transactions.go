@@ -65,6 +65,7 @@ func (c *Cluster) Transactions(ctx context.Context, states []string) (r Result[[
 				r.Value = append(r.Value, ListedTransaction{t.TransactionalID, t.TransactionState, t.ProducerID, shard.Meta.NodeID})
 			}
 		}
+		admin.warnings = append(admin.warnings, admin.leaderlessWarning(ctx, nil, fsm.TransactionsTopic)...)
 		return nil
 	})
 	slices.SortFunc(r.Value, func(a, b ListedTransaction) int { return cmp.Compare(a.TransactionalID, b.TransactionalID) })

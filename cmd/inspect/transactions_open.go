@@ -47,7 +47,7 @@ func (c *Cluster) SurveyTransactions(ctx context.Context, img *fsm.Image) (r Res
 	s := TransactionSurvey{Open: []Transaction{}, Others: []ListedTransaction{}}
 	r.Warnings, err = c.WithAdminAt(ctx, img, func(ctx context.Context, a *Admin) error {
 		lists, err := listOnEachBroker(ctx, a, kmsg.NewPtrListTransactionsRequest, func(resp *kmsg.ListTransactionsResponse) int16 { return resp.ErrorCode })
-		a.warnings = append(a.warnings, leaderlessWarning(img, fsm.TransactionsTopic)...)
+		a.warnings = append(a.warnings, a.leaderlessWarning(ctx, img, fsm.TransactionsTopic)...)
 		for broker, resp := range lists {
 			var open []ListedTransaction
 			for _, state := range resp.TransactionStates {
