@@ -22,6 +22,9 @@ func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) pa
 	var state, effect string
 	switch health {
 	case past.Healthy:
+		if warning, found := v.hiddenTrouble(m, name, func(id int32) bool { return slices.Contains(p.Replicas, id) }); found {
+			return warning
+		}
 		detail := fmt.Sprintf("Broker %d leads it, and %s.", p.Leader, inSync)
 		if len(p.Replicas) == 1 {
 			detail = fmt.Sprintf("Broker %d has its only replica.", p.Leader)
@@ -40,6 +43,33 @@ func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) pa
 	return past.Verdict{
 		Level: levelOf(health), Headline: name + " " + state + because(why), Detail: human.Sentences(effect, why.Detail), Command: nextCommand(m, why.Command, name),
 	}
+}
+
+// hiddenTrouble finds what can stop the clients of partitions whose ISRs are complete, such as a full disk. uses reports
+// whether they have a replica on a broker.
+func (v *View) hiddenTrouble(m *past.Moment, name string, uses func(broker int32) bool) (_ past.Verdict, found bool) {
+	d := v.currentDiagnosis(m)
+	if d == nil {
+		return past.Verdict{}, false
+	}
+	for _, p := range d.Problems {
+		if len(p.Brokers) == 1 && slices.Contains([]ProblemKind{ProblemDisk, ProblemAddress, ProblemNodeDown}, p.Kind) && uses(p.Brokers[0]) {
+			return past.Verdict{
+				Level: past.LevelWarning, Headline: fmt.Sprintf("%s is on broker %d, which needs attention.", name, p.Brokers[0]),
+				Detail: human.Sentences(p.Cause, p.Fix), Command: nextCommand(m, CommandIn(p.Fix), fmt.Sprint("broker ", p.Brokers[0])),
+			}, true
+		}
+	}
+	return past.Verdict{}, false
+}
+
+func hasReplicaOn(t *fsm.Topic, broker int32) bool {
+	for _, p := range t.Partitions() {
+		if slices.Contains(p.Replicas, broker) {
+			return true
+		}
+	}
+	return false
 }
 
 // causesMax is the number of causes that fit into a sentence.
@@ -159,6 +189,9 @@ func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary, examples []fsm.
 	var state, effect string
 	switch health {
 	case past.Healthy:
+		if warning, found := v.hiddenTrouble(m, t.Name, func(id int32) bool { return hasReplicaOn(t.Topic, id) }); found {
+			return warning
+		}
 		return past.Verdict{Level: past.LevelOK, Headline: "All partitions are healthy.", Detail: "Each has a leader, and its replicas are in sync."}
 	case past.UnderReplicated:
 		count, state, effect = t.UnderReplicated, "are under-replicated", "they still accept writes"
