@@ -6,9 +6,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
 
@@ -19,6 +21,9 @@ func TestFormats(t *testing.T) {
 		{percent(5, 0), "100.00%"},
 		{sentence("run `a <b>` or `c"), "Run <code>a &lt;b&gt;</code> or `c."}, {sentence("orders-3 has no leader"), "orders-3 has no leader."},
 		{shell("a.b-c"), "a.b-c"}, {shell("it's $x"), `'it'\''s $x'`}, {shell("a\xff\n'"), `$'a\xff\x0a\x27'`}, {shell(""), "''"},
+		{beside("Start it with `skiff a`.", "skiff a"), "Start it with this command."}, {beside("Run `skiff a` or `skiff b`.", "skiff a"), "Run `skiff a` or `skiff b`."},
+		{quorumLine(inspect.Node{State: "dead"}).Mark, "bad"},
+		{headline("a: <b>"), "<strong>a: &lt;b&gt;</strong>"}, {headline("a: " + strings.Repeat("b", 100)), "<strong>a:</strong> " + strings.Repeat("b", 100)},
 		{encoded, `{"title":"","unit":"","times":null,"series":[{"label":"lag","values":[1,null]}]}`},
 	} {
 		if fmt.Sprint(c[0]) != c[1] {

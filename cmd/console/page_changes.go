@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,11 +48,7 @@ func (c *Console) changesPage(r *request) (*view, error) {
 	}
 	found := r.moment.Changes(query)
 	if r.wantsJSON() {
-		rows := []inspect.Change{}
-		for _, e := range slices.Backward(found.Events) {
-			rows = append(rows, inspect.ChangesOf(e.Detail)...)
-		}
-		return &view{JSON: rows}, nil
+		return &view{JSON: changesTwin(r, found.Events, found.Older)}, nil
 	}
 	for _, lane := range slices.Concat([]past.Lane{"", failuresTab}, past.Lanes) {
 		name := strings.TrimSuffix(human.Sentences(cmp.Or(string(lane), "all")), ".")
@@ -74,6 +71,24 @@ func (c *Console) changesPage(r *request) (*view, error) {
 		data.Until, data.Following = r.Time.UTC().Format(time.DateTime+".000"), c.following(r)
 	}
 	return &view{Title: "Changes", Data: data}, nil
+}
+
+// changesTwin returns the rows of `skiff history`, oldest first. A row of the kind "left_out" stands for those that are cut.
+func changesTwin(r *request, events []past.Event, older int64) []inspect.Change {
+	rows := []inspect.Change{}
+	if older > 0 {
+		rows = append(rows, inspect.Change{Kind: "left_out", MetadataOffset: older - 1, Change: "older changes are at " + r.with("before", older, "format", "json")})
+	}
+	for _, e := range slices.Backward(events) {
+		rows = append(rows, inspect.ChangesOf(e.Detail)...)
+		if n := e.Detail.GetChangesLeftOut(); n > 0 {
+			rows = append(rows, inspect.Change{
+				Kind: "left_out", MetadataOffset: e.Offset, Time: inspect.TimeText(e.Time.UnixMilli()),
+				Change: fmt.Sprintf("and %d more; skiff history --since %d --until %d", n, e.Detail.GetMetadataOffset(), e.Offset),
+			})
+		}
+	}
+	return rows
 }
 
 func changesQuery(r *request, data changes) (past.Query, error) {

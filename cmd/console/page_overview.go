@@ -165,7 +165,7 @@ func quorumLine(n inspect.Node) nodeLine {
 		return nodeLine{n.ID, "active controller", "lead"}
 	case n.Ready:
 		return nodeLine{n.ID, strings.Replace(cmp.Or(n.Role, "follower"), "voter", "follower", 1), "ok"}
-	case n.State == "unreachable":
+	case n.State == "unreachable" || n.State == "dead":
 		return nodeLine{n.ID, "does not answer", "bad"}
 	}
 	return nodeLine{n.ID, "not ready", "warn"}

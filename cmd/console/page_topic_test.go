@@ -72,7 +72,7 @@ func TestPagesNameTheBrokerThatIsDown(t *testing.T) {
 		}
 
 		for _, path := range []string{"/topics", "/topics/orders", "/topics/orders/0", "/brokers", broker} {
-			s.lacks(s.await(path+healthy, "have no history"), "511 B", "down", "under-replicated", "sampled", "To change this")
+			s.lacks(s.await(path+healthy, "have no history"), "511 B", "down", "under-replicated", "sampled", "Commands")
 		}
 		s.await("/topics/orders"+healthy, "retention.ms 3600000", "only dynamic configs")
 		for _, path := range []string{"/topics/typo", "/topics/orders/3", "/topics/orders/x", "/brokers/9", "/topics/%3Cscript%3E%FF/0"} {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/past"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -159,6 +161,25 @@ func TestChangesAreFoundByNameCauseAndTime(t *testing.T) {
 		if err != nil || len(twin) == 0 || twin[0] != history.Value.Changes[0] {
 			t.Errorf("the JSON twin has %+v, and skiff history has %+v (%v)", twin, history.Value.Changes, err)
 		}
+	})
+}
+
+func TestTwinOfChangesMarksWhatItLeavesOut(t *testing.T) {
+	t.Parallel()
+	events := []past.Event{{Detail: &quorumv1.HistoryEvent{ChangesLeftOut: 7}}}
+	r := (&Console{}).newRequest(httptest.NewRequest(http.MethodGet, "/changes?q=a", nil))
+	rows := changesTwin(r, events, 50)
+	if len(rows) != 2 || !strings.HasSuffix(rows[0].Change, "/changes?before=50&format=json&q=a") || !strings.HasPrefix(rows[1].Change, "and 7 more") {
+		t.Errorf("got %+v", rows)
+	}
+}
+
+func TestCommandsNameTheCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := startOn(t, brokerdtest.New(t, 1, 1, nil), nil)
+		s.console.cfg.Aim = func(line string) string { return line + " --profile prod" }
+		s.await("/quorum", "skiff quorum transfer --profile prod")
 	})
 }
 

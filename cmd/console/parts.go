@@ -2,6 +2,7 @@ package console
 
 import (
 	"encoding/json"
+	"html/template"
 	"math"
 	"strconv"
 	"strings"
@@ -46,6 +47,33 @@ type command struct {
 	Label string `json:"label"`
 	Line  string `json:"line"`
 }
+
+// commandWords returns a command for the console's cluster, in the pieces between which a line may break.
+func (c *Console) commandWords(line string) []string {
+	if c.cfg.Aim != nil {
+		line = c.cfg.Aim(line)
+	}
+	return strings.Split(line, " ")
+}
+
+// beside returns the detail of a verdict for a place beside its command, so that the page has the command only once.
+func beside(detail, line string) string {
+	if quoted := "`" + line + "`"; strings.Count(detail, "`") == 2 {
+		return strings.Replace(detail, quoted, "this command", 1)
+	}
+	return detail
+}
+
+// headline returns a headline in bold. A long cause of doctor is bold only up to its colon.
+func headline(text string) template.HTML {
+	if first, rest, found := strings.Cut(text, ": "); found && len(text) > headlineMax && !strings.Contains(first, "`") {
+		return "<strong>" + prose(first+":") + "</strong> " + prose(rest)
+	}
+	return "<strong>" + prose(text) + "</strong>"
+}
+
+// headlineMax is about one line of a verdict.
+const headlineMax = 100
 
 // pager describes one page of a list.
 type pager struct {

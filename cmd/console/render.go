@@ -73,6 +73,7 @@ func (c *Console) newRenderer(name string) (*renderer, error) {
 	}
 	t.Template, err = template.New("layout.html").Funcs(formats()).Funcs(template.FuncMap{
 		"asset":     c.assets.address,
+		"words":     c.commandWords,
 		"link":      func(segments ...any) string { return t.r.link(segments...) },
 		"here":      func(pairs ...any) string { return t.r.here(pairs...) },
 		"at":        func(offset any) string { return t.r.with("at", offset, "before", "") },
