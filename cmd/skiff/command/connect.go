@@ -43,6 +43,8 @@ type finder struct {
 	// profile is the name of the profile in use, or empty. reportProfile is called through checkProfile.
 	profile       string
 	reportProfile func() error
+	// foundQuorum is set if controllers came from the brokers.
+	foundQuorum bool
 	// clusterID is set by the first connection, so that all clients of one command use the same cluster.
 	clusterID string
 	// dial replaces TCP in tests.

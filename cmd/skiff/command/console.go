@@ -8,13 +8,17 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/console"
+	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/schema"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // consoleGCPercent limits the garbage that large records leave. Go's default would double the history in memory too.
@@ -29,8 +33,8 @@ SIGINT or SIGTERM, and also starts while the cluster is down.
 
 It needs Describe on the cluster, and on all topics, groups and transactional ids. The health, the
 time line and the changes come from the quorum. With only --bootstrap-server, the console asks the
-brokers for the quorum's addresses when it starts. If it cannot read the quorum, it shows only
-groups, transactions and records.
+brokers for the quorum's addresses. Until it can read the quorum, it shows only groups, transactions
+and records.
 
 On loopback it has no login. Any other address needs --auth-sasl, --auth-file, or a password for
 the user admin in SKIFF_CONSOLE_PASSWORD. Records are then read with the rights of the user who
@@ -49,14 +53,14 @@ logged in. See docs/operate/security.md.`,
 		if err != nil {
 			return err
 		}
-		f.findQuorum(cmd)
+		ctx, _, stop := untilSignal(cmd.Context())
+		defer stop()
+		noQuorum := f.findQuorum(ctx)
 		cluster, err := f.openCluster()
 		if err != nil {
 			return err
 		}
 		defer cluster.Close()
-		ctx, _, stop := untilSignal(cmd.Context())
-		defer stop()
 		listener, err := listenForConsole(*address)
 		if err != nil {
 			return err
@@ -68,31 +72,81 @@ logged in. See docs/operate/security.md.`,
 		if os.Getenv("GOGC") == "" {
 			debug.SetGCPercent(consoleGCPercent)
 		}
-		c := console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout, Registry: registry})
 		fmt.Fprintf(cmd.OutOrStdout(), "The console is at %s\n", access.url(listener.Addr()))
-		return c.Serve(ctx, listener, access.Access)
+		if noQuorum == nil {
+			return f.newConsole(cluster, registry).Serve(ctx, listener, access.Access)
+		}
+		cmd.PrintErrf("warning: the console shows only groups, transactions and records until it finds the quorum; or pass --controllers: %v\n", noQuorum)
+		return f.serveUntilQuorum(ctx, cluster, registry, listener, access.Access)
 	}
 	return cmd
 }
 
-// findQuorumTimeout is how long a cluster that is down delays the start of the console.
-const findQuorumTimeout = 3 * time.Second
+func (f *finder) newConsole(cluster *inspect.Cluster, registry *schema.Registry) *console.Console {
+	return console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Aim: aimAt(f.clusterFlags()), Timeout: f.timeout, Registry: registry})
+}
 
-// findQuorum sets --controllers if the flags name only brokers, and their quorum is readable. Otherwise it warns.
-func (f *finder) findQuorum(cmd *cobra.Command) {
+// serveUntilQuorum serves a console that has only brokers. When it finds the quorum, a complete console takes over the address.
+func (f *finder) serveUntilQuorum(ctx context.Context, brokers *inspect.Cluster, registry *schema.Registry, listener net.Listener, access console.Access) error {
+	first, served := f.newConsole(brokers, registry), make(chan error, 1)
+	searching, stop := context.WithCancel(ctx)
+	go func() {
+		defer stop()
+		served <- first.Serve(searching, listener, access)
+	}()
+	found := f.awaitQuorum(searching)
+	stop()
+	if err := <-served; err != nil || !found {
+		return err
+	}
+	brokers.Close()
+	access.Logger.Info("found the quorum", "controllers", strings.Join(f.controllers, ","))
 	cluster, err := f.openCluster()
 	if err != nil {
-		return // the caller gets the same error
+		return err
+	}
+	defer cluster.Close()
+	if listener, err = listenForConsole(listener.Addr().String()); err != nil {
+		return err
+	}
+	defer listener.Close()
+	return f.newConsole(cluster, registry).Serve(ctx, listener, access)
+}
+
+const (
+	// findQuorumTimeout is how long a cluster that is down delays the start of the console.
+	findQuorumTimeout = 3 * time.Second
+	// findQuorumPause is the time between two attempts.
+	findQuorumPause = 10 * time.Second
+)
+
+// findQuorum sets --controllers if the flags name only brokers. It fails unless their quorum is readable.
+func (f *finder) findQuorum(ctx context.Context) error {
+	cluster, err := f.openCluster()
+	if err != nil {
+		return err
 	}
 	defer cluster.Close()
 	if cluster.HasQuorum() {
-		return
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), min(f.timeout, findQuorumTimeout))
+	ctx, cancel := context.WithTimeout(ctx, min(f.timeout, findQuorumTimeout))
 	defer cancel()
-	if f.controllers, err = cluster.FindQuorum(ctx); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the console shows only groups, transactions and records; pass --controllers for the rest: cannot find the quorum: %v\n", err)
+	controllers, err := cluster.FindQuorum(ctx)
+	if err == nil {
+		f.controllers, f.foundQuorum = controllers, true
 	}
+	return err
+}
+
+// awaitQuorum repeats findQuorum. It returns false if ctx ends first.
+func (f *finder) awaitQuorum(ctx context.Context) bool {
+	for sleep.For(ctx, findQuorumPause) {
+		if f.findQuorum(ctx) == nil {
+			return true
+		}
+	}
+	return false
 }
 
 func listenForConsole(address string) (net.Listener, error) {

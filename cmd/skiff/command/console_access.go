@@ -127,6 +127,6 @@ func localConsole(data string, stderr io.Writer) func(context.Context, net.Liste
 		if state.Secure {
 			access.Users.SASL = sasl.ScramSHA512
 		}
-		return console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Timeout: f.timeout, Registry: registry}).Serve(ctx, listener, access)
+		return f.newConsole(cluster, registry).Serve(ctx, listener, access)
 	}
 }

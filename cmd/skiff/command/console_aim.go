@@ -1,0 +1,93 @@
+package command
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/advice"
+)
+
+// This file adds the console's cluster to the commands on its pages. A shell may have another cluster as its default.
+
+// clusterFlags returns the flags that name the finder's cluster, each with its value. It returns nil for the cluster that
+// a command finds by itself: that of `skiff up`, or of the container.
+func (f *finder) clusterFlags() (flags []string) {
+	add := func(name, value string) {
+		if value != "" {
+			flags = append(flags, "--"+name+" "+advice.ShellQuote(value))
+		}
+	}
+	switch fromEnv := os.Getenv("SKIFF_CONTROLLERS"); {
+	case f.profile != "" && !f.foundQuorum:
+		add("profile", f.profile)
+	case len(f.bootstrap)+len(f.controllers) > 0:
+		add("bootstrap-server", strings.Join(f.bootstrap, ","))
+		add("controllers", strings.Join(f.controllers, ","))
+		add("command-config", fullPath(f.commandConfig))
+	case f.config != "":
+		add("config", fullPath(f.config))
+		add("command-config", fullPath(f.commandConfig))
+	case fromEnv != "" && !f.dataFlag():
+		add("controllers", fromEnv)
+		add("command-config", fullPath(f.commandConfig))
+	case f.data != dataDefault():
+		add("data", fullPath(f.data))
+	}
+	return flags
+}
+
+// fullPath returns a path that works in every directory, if there is one.
+func fullPath(path string) string {
+	if full, err := filepath.Abs(path); err == nil && path != "" {
+		return full
+	}
+	return path
+}
+
+var (
+	// quotedText matches the quotes of [advice.ShellQuote].
+	quotedText = regexp.MustCompile(`\\'|'[^']*'`)
+	// skiffCall matches a call up to the end of its flags. The group has its arguments.
+	skiffCall = regexp.MustCompile(`(?:^|\| )skiff (.*?)(?: -- | [|>] |$)`)
+	// clusterFlag matches a flag with which a command names its own nodes.
+	clusterFlag = regexp.MustCompile(` --(controllers|bootstrap-server|config|data|profile) `)
+)
+
+// aimAt returns a function that adds flags to a command line, unless the command lacks them or names a cluster itself.
+func aimAt(flags []string) func(line string) string {
+	if len(flags) == 0 {
+		return nil
+	}
+	name, _, _ := strings.Cut(strings.TrimPrefix(flags[0], "--"), " ")
+	accepts := map[string]bool{} // by command path; cobra's own search is not safe for concurrent use
+	var walk func(*cobra.Command)
+	walk = func(cmd *cobra.Command) {
+		accepts[cmd.CommandPath()] = cmd.Flag(name) != nil
+		for _, sub := range cmd.Commands() {
+			walk(sub)
+		}
+	}
+	walk(Command())
+	return func(line string) string {
+		masked := quotedText.ReplaceAllStringFunc(line, func(s string) string { return strings.Repeat("_", len(s)) })
+		at := skiffCall.FindStringSubmatchIndex(masked)
+		if at == nil {
+			return line
+		}
+		arguments, path := masked[at[2]:at[3]], "skiff"
+		for word := range strings.FieldsSeq(arguments) {
+			if _, exists := accepts[path+" "+word]; !exists {
+				break
+			}
+			path += " " + word
+		}
+		if !accepts[path] || clusterFlag.MatchString(arguments) {
+			return line
+		}
+		return line[:at[3]] + " " + strings.Join(flags, " ") + line[at[3]:]
+	}
+}
