@@ -1,7 +1,6 @@
 package localcluster
 
 import (
-	"context"
 	"net"
 	"strings"
 	"testing"
@@ -10,7 +9,7 @@ import (
 )
 
 func TestConsoleMovesOnlyIfItsPortWasNotChosen(t *testing.T) {
-	o := Options{Console: func(context.Context, net.Listener, State) error { return nil }}
+	o := Options{Console: true}
 	listen := func(base int) (port int, err error) {
 		l, err := o.listenConsole(State{Base: base})
 		if err != nil {

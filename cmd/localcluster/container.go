@@ -148,6 +148,7 @@ func (c *Container) maybeStartConsole() error {
 	if err := c.startChild(console, cmd); err != nil {
 		return err
 	}
+	markForOOMKiller(cmd.Process)
 	c.Logger.Info("console started", "address", c.ConsoleAddress, "pid", cmd.Process.Pid)
 	return nil
 }

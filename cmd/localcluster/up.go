@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -56,8 +55,8 @@ type Options struct {
 	OnReady func([]Node)
 	// Init initialises a quorum of the given nodes. It must be idempotent.
 	Init func(ctx context.Context, voters []Spec) error
-	// Console, if not nil, serves the console on a listener until ctx ends. It is called when all nodes are ready.
-	Console func(ctx context.Context, listener net.Listener, state State) error
+	// Console starts the console when all nodes are ready.
+	Console bool
 	// ConsolePort is the console's port. 0 means 9600, shifted like the other ports, or a free one if that is taken.
 	ConsolePort int
 	// Stdout receives the table of nodes, and Stderr receives events.

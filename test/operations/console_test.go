@@ -4,8 +4,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -49,6 +52,38 @@ func TestUpEndsWithTheAddressOfAConsoleThatOutlivesTheNodes(t *testing.T) {
 	awaitPage(t, c.Console(), http.StatusOK, "skiff node restart b1 --data "+c.Dir())
 	c.Kill("c1")
 	awaitPage(t, c.Console(), http.StatusOK, "The cluster has been unreachable")
+}
+
+func TestTheClusterOfUpOutlivesItsConsole(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the test finds the console in /proc")
+	}
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Console: true})
+	awaitPage(t, c.Console()+"/healthz", http.StatusOK, "ok")
+	processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
+	i := slices.IndexFunc(processes, func(dir string) bool {
+		line, _ := os.ReadFile(dir + "/cmdline") // the process may have exited
+		return strings.Contains(string(line), "\x00console\x00--data\x00"+c.Dir()+"\x00")
+	})
+	if i < 0 {
+		t.Fatal("the console has no process of its own")
+	}
+	if score, err := os.ReadFile(processes[i] + "/oom_score_adj"); string(score) != "1000\n" {
+		t.Errorf("oom_score_adj is %q (%v)", score, err)
+	}
+	if pid, err := strconv.Atoi(filepath.Base(processes[i])); err != nil || syscall.Kill(pid, syscall.SIGKILL) != nil {
+		t.Fatalf("cannot kill %s: %v", processes[i], err)
+	}
+	harness.Eventually(t, time.Minute, "skiff up reports it", func() error {
+		if !strings.Contains(c.Output(), "the console has stopped: signal: killed") {
+			return fmt.Errorf("got:\n%s", c.Output())
+		}
+		return nil
+	})
+	if _, err := c.Skiff("topic", "create", "after"); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestOneVariableStartsTheConsoleOfAContainer(t *testing.T) {

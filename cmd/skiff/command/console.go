@@ -45,6 +45,8 @@ logged in. See docs/operate/security.md.`,
 	f := addFinder(cmd)
 	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
 	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
+	inherited := cmd.Flags().Uint("listen-fd", 0, "serve on this inherited socket, for skiff up")
+	cmd.Flags().Lookup("listen-fd").Hidden = true
 	access := addConsoleAccess(cmd.Flags())
 	var registryAddress string
 	registryFlag(cmd, &registryAddress)
@@ -61,7 +63,7 @@ logged in. See docs/operate/security.md.`,
 			return err
 		}
 		defer cluster.Close()
-		listener, err := listenForConsole(*address)
+		listener, err := listenForConsole(*address, *inherited)
 		if err != nil {
 			return err
 		}
@@ -106,7 +108,7 @@ func (f *finder) serveUntilQuorum(ctx context.Context, brokers *inspect.Cluster,
 		return err
 	}
 	defer cluster.Close()
-	if listener, err = listenForConsole(listener.Addr().String()); err != nil {
+	if listener, err = listenForConsole(listener.Addr().String(), 0); err != nil {
 		return err
 	}
 	defer listener.Close()
@@ -149,7 +151,12 @@ func (f *finder) awaitQuorum(ctx context.Context) bool {
 	return false
 }
 
-func listenForConsole(address string) (net.Listener, error) {
+func listenForConsole(address string, inherited uint) (net.Listener, error) {
+	if inherited != 0 {
+		socket := os.NewFile(uintptr(inherited), "--listen-fd")
+		defer socket.Close()
+		return net.FileListener(socket)
+	}
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return nil, exit.Usage("write it as host:port, for example 127.0.0.1:9600", "--listen: %v", err)
 	}

@@ -11,17 +11,13 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
-	"github.com/skiffmq/skiff/brokerd/sasl"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/console"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/inspect"
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
@@ -46,7 +42,7 @@ func addConsoleAccess(flags *pflag.FlagSet) *consoleAccess {
 
 // open completes the settings for a listener. It fails if the console would be unsafe, or if no user could log in.
 func (a *consoleAccess) open(ctx context.Context, cluster *inspect.Cluster, address net.Addr, stderr io.Writer) (err error) {
-	a.Logger = consoleLogger(stderr)
+	a.Logger = config.Logging{Level: "info"}.Logger(stderr, "console")
 	if a.Users.Password, err = consolePassword(); err != nil {
 		return err
 	}
@@ -92,10 +88,6 @@ func (a *consoleAccess) url(address net.Addr) string {
 	return u.String()
 }
 
-func consoleLogger(stderr io.Writer) hclog.Logger {
-	return config.Logging{Level: "info"}.Logger(stderr, "console")
-}
-
 // consolePassword returns the password of the user admin, or "". No flag takes it, because other users can read flags.
 func consolePassword() (fsm.Secret, error) {
 	password, file := os.Getenv("SKIFF_CONSOLE_PASSWORD"), os.Getenv("SKIFF_CONSOLE_PASSWORD_FILE")
@@ -107,26 +99,4 @@ func consolePassword() (fsm.Secret, error) {
 		return "", exit.Usage("write the password into the file", "SKIFF_CONSOLE_PASSWORD_FILE %s: %v", file, cmp.Or(err, errors.New("it is empty")))
 	}
 	return fsm.Secret(password), nil
-}
-
-// localConsole returns the console of `skiff up`. That of a secure cluster needs a login, because it has the super
-// user's certificate, and every user of the machine can reach its port.
-func localConsole(data string, stderr io.Writer) func(context.Context, net.Listener, localcluster.State) error {
-	return func(ctx context.Context, listener net.Listener, state localcluster.State) error {
-		registry, err := openRegistry("")
-		if err != nil {
-			return err
-		}
-		f := localFinder(data, 10*time.Second)
-		cluster, err := f.openCluster()
-		if err != nil {
-			return err
-		}
-		defer cluster.Close()
-		access := console.Access{Logger: consoleLogger(stderr)}
-		if state.Secure {
-			access.Users.SASL = sasl.ScramSHA512
-		}
-		return f.newConsole(cluster, registry).Serve(ctx, listener, access)
-	}
 }

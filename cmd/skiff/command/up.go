@@ -51,9 +51,7 @@ output has its address.`,
 			if err := checkUpNumbers(cmd, &o); err != nil {
 				return err
 			}
-			if !noConsole {
-				o.Console = localConsole(o.Data, o.Stderr)
-			}
+			o.Console = !noConsole
 			return localcluster.Run(ctx, abort, o)
 		},
 	}
