@@ -167,6 +167,11 @@ func TestStrangersCannotHoldAllConnections(t *testing.T) {
 		if !bytes.HasSuffix(answer, []byte("ok\n")) || time.Since(began) >= readTimeout {
 			t.Errorf("after %v: %q, %v", time.Since(began), answer, err)
 		}
+		flood := send("mallory", "GET /healthz HTTP/1.0\r\n")
+		go func() { _, _ = io.WriteString(flood, strings.Repeat("a:\n", 16<<10)+"\n") }() // the console stops reading
+		if answer, _ := io.ReadAll(flood); !bytes.Contains(answer, []byte(" 431 ")) {
+			t.Errorf("48 KiB of headers got %q", answer)
+		}
 		if cancel(); <-served != nil {
 			t.Error("Serve has failed")
 		}

@@ -22,9 +22,10 @@ import (
 const (
 	// connectionsMax leaves room for requests when all streams are open. A browser opens at most six connections.
 	connectionsMax = 8 * streamsMax
-	// headerBytesMax fits the longest group id, which has 32,767 bytes, as an escaped path and again as the referrer.
-	headerBytesMax = 256 << 10
-	readTimeout    = 10 * time.Second
+	// strangersMax and headerBytesMax bound the memory that clients without a login control, because a header of 4 bytes
+	// takes about 100. The longest group id fits, unless much of it must be escaped.
+	strangersMax, headerBytesMax = streamsMax, 32 << 10
+	readTimeout                  = 10 * time.Second
 	// writeTimeout is how long a browser may take to read a response.
 	writeTimeout = 30 * time.Second
 	idleTimeout  = time.Minute
@@ -38,7 +39,7 @@ func (c *Console) Serve(ctx context.Context, listener net.Listener, access Acces
 		return err
 	}
 	access.Logger = cmp.Or(access.Logger, hclog.NewNullLogger())
-	strangers := strangers{connlimit.NewQueue(connectionsMax/2, 0)}
+	strangers := strangers{connlimit.NewQueue(strangersMax, 0)}
 	gate, err := c.gate(access, strangers.admit)
 	if err != nil {
 		return err
