@@ -30,11 +30,15 @@ type avroType struct {
 	children []*avroType
 }
 
-func compileAvro(sources []source) (_ compiled, err error) {
+func compileAvro(sources []source) (compiled, error) {
 	var cache avro.SchemaCache
 	var parsed *avro.Schema
 	for _, s := range sources {
-		if parsed, err = cache.Parse(s.Text, avro.WithLaxNames(nil)); err != nil {
+		text, err := screenAvro(s.Text)
+		if err == nil {
+			parsed, err = cache.Parse(text, avro.WithLaxNames(nil))
+		}
+		if err != nil {
 			return compiled{}, err
 		}
 	}

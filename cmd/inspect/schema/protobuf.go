@@ -51,6 +51,11 @@ func compileProtobuf(ctx context.Context, sources []source) (compiled, error) {
 	if brackets > bracketsMax {
 		return compiled{}, fmt.Errorf("it has more than %d brackets", bracketsMax)
 	}
+	for _, s := range sources {
+		if err := screenProtobuf(s); err != nil {
+			return compiled{}, err
+		}
+	}
 	resolver := &protocompile.SourceResolver{Accessor: protocompile.SourceAccessorFromMap(texts)} // never reads a file
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(resolver), MaxParallelism: 1}
 	files, err := compiler.Compile(ctx, sources[len(sources)-1].name)
