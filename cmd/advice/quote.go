@@ -7,7 +7,18 @@ import (
 	"unicode/utf8"
 )
 
+// Command returns a command line for a name that a client has chosen, such as "skiff group describe billing --watch".
+// The name never becomes a flag.
+func Command(verb, name, flags string) string {
+	if strings.HasPrefix(name, "-") {
+		return strings.TrimSpace("skiff "+verb+" "+flags) + " -- " + ShellQuote(name)
+	}
+	return strings.TrimSpace("skiff " + verb + " " + ShellQuote(name) + " " + flags)
+}
+
 // ShellQuote quotes an argument of a command line. It escapes the bytes that cannot be shown, so that a copy has them.
+// It also escapes the backslash, which fish interprets between single quotes, and the backtick, which ends a command in
+// a message. An argument cannot have a NUL. That becomes four characters, because bash would drop the rest of the name.
 func ShellQuote(argument string) string {
 	special := func(r rune) bool {
 		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-:/@=,+", r)
@@ -15,11 +26,11 @@ func ShellQuote(argument string) string {
 	switch {
 	case argument != "" && !strings.ContainsFunc(argument, special):
 		return argument
-	case utf8.ValidString(argument) && !strings.ContainsFunc(argument, func(r rune) bool { return !unicode.IsPrint(r) }):
+	case utf8.ValidString(argument) && !strings.ContainsFunc(argument, func(r rune) bool { return !unicode.IsPrint(r) || r == '\\' || r == '`' }):
 		return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
 	}
 	var out strings.Builder
-	for _, b := range []byte(argument) {
+	for _, b := range []byte(strings.ReplaceAll(argument, "\x00", `\x00`)) {
 		if special(rune(b)) {
 			fmt.Fprintf(&out, `\x%02x`, b)
 		} else {

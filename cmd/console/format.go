@@ -20,7 +20,7 @@ func formats() template.FuncMap {
 	return template.FuncMap{
 		"num": num, "bytes": byteSize, "duration": human.Duration, "plural": plural, "percent": percent, "when": when, "ago": ago,
 		"sentence": sentence, "prose": prose, "shell": shell, "dict": dict, "with_query": withQuery, "failure": failureOf,
-		"effect": effect, "beside": beside, "headline": headline,
+		"effect": effect, "beside": beside, "headline": headline, "command_for": advice.Command,
 	}
 }
 

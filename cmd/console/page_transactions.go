@@ -176,7 +176,7 @@ func (p *transactionList) verdictOf(s inspect.TransactionSurvey) verdict {
 		return verdict{Tone: toneOK, Headline: "No transaction has been open for long.", Detail: fmt.Sprintf("The oldest of %s is %s old.", plural(len(s.Open), "open transaction"), human.Duration(oldest.Age))}
 	}
 	v := openVerdict("The transaction of "+oldest.TransactionalID, oldest)
-	v.Command = "skiff txn describe " + shell(oldest.TransactionalID)
+	v.Command = advice.Command("txn describe", oldest.TransactionalID, "")
 	return v
 }
 
