@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -89,13 +90,15 @@ func (c *Chooser[K]) Choose(candidates []Candidate[K]) map[K]Detail {
 // labelBytesMax is the longest name that Label keeps. A group id can have 32 KiB.
 const labelBytesMax = 255
 
-// Label returns a label value for a name that may be long or invalid UTF-8. Such a name is shortened and gets a hash.
-// Different names get different values, because a duplicate series would fail the whole scrape.
+// Label returns a label value for a name that may be long, invalid UTF-8 or an escape sequence for a terminal. Such a
+// name is shortened and gets a hash. Different names get different values, because a duplicate series would fail the
+// whole scrape.
 func Label(name string) string {
 	const mark = "…"
-	if len(name) <= labelBytesMax && utf8.ValidString(name) && !strings.Contains(name, mark) {
+	if len(name) <= labelBytesMax && utf8.ValidString(name) && !strings.Contains(name, mark) && !strings.ContainsFunc(name, unicode.IsControl) {
 		return name
 	}
 	hash := sha256.Sum256([]byte(name))
-	return fmt.Sprintf("%s%s%x", strings.ToValidUTF8(name[:min(len(name), labelBytesMax/2)], "?"), mark, hash[:16])
+	head := strings.FieldsFunc(strings.ToValidUTF8(name[:min(len(name), labelBytesMax/2)], "?"), unicode.IsControl)
+	return fmt.Sprintf("%s%s%x", strings.Join(head, "?"), mark, hash[:16])
 }

@@ -32,9 +32,9 @@ func TestTopicsKeepTheirSeries(t *testing.T) {
 func TestLabelsAreShortValidAndDistinct(t *testing.T) {
 	long := strings.Repeat("é", 10_000)
 	seen := map[string]bool{}
-	for _, name := range []string{"", "a?", "a\xff", "a\xfe", Label("a\xff"), long + "1", long + "2"} {
+	for _, name := range []string{"", "a?", "a\xff", "a\xfe", "a\x1b[2J", "a\u009b[2J", Label("a\xff"), long + "1", long + "2"} {
 		label := Label(name)
-		if seen[label] || len(label) > labelBytesMax || !utf8.ValidString(label) {
+		if seen[label] || len(label) > labelBytesMax || !utf8.ValidString(label) || strings.ContainsAny(label, "\x1b\u009b") {
 			t.Errorf("%.20q has the label %q", name, label)
 		}
 		seen[label] = true
