@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
 )
 
@@ -24,6 +25,8 @@ const (
 	ageFetchBytes = 1024
 	// ageFetchesMax limits the search behind markers and aborted records.
 	ageFetchesMax = 8
+	// ageBatchBytesMax limits a decompressed record batch. The records of a larger one get its highest timestamp.
+	ageBatchBytesMax = 4 << 20
 	// denialPause is the time after which a denied topic is tried again. Each denial is a line in the audit log.
 	denialPause = 5 * time.Minute
 )
@@ -95,9 +98,8 @@ func nextRecord(ctx context.Context, leader *kgo.Broker, topic [16]byte, o lag.O
 			return nil, fmt.Errorf("offsets %d to %d have only markers and aborted records", *o.Committed, offset)
 		}
 		req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-		how := kgo.ProcessFetchPartitionOpts{Offset: offset, Topic: o.Topic, Partition: o.Partition}
 		if offset < o.Stable {
-			req.IsolationLevel, how.IsolationLevel = 1, kgo.ReadCommitted()
+			req.IsolationLevel = 1
 		}
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = o.Partition, offset, ageFetchBytes
 		req.SessionEpoch, req.MaxBytes = -1, ageFetchBytes
@@ -109,16 +111,37 @@ func nextRecord(ctx context.Context, leader *kgo.Broker, topic [16]byte, o lag.O
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errors.New("the Fetch response lacks the partition"))
 		}
-		got, next := kgo.ProcessFetchPartition(how, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
-		switch {
-		case len(got.Records) > 0 && got.Records[0].Timestamp.UnixMilli() < 0:
-			return nil, fmt.Errorf("the record at offset %d has no timestamp", got.Records[0].Offset)
-		case len(got.Records) > 0:
-			return &lag.Record{Offset: got.Records[0].Offset, Time: got.Records[0].Timestamp}, nil
-		case got.Err != nil:
-			return nil, got.Err
+		var found *lag.Record
+		if found, offset, err = firstRecord(resp.Topics[0].Partitions[0], offset); found != nil || err != nil {
+			return found, err
 		}
-		offset = next
 	}
 	return &lag.Record{Offset: *o.End}, nil
+}
+
+// firstRecord returns the first record from an offset on that a consumer gets, or else the offset for the next fetch. It
+// does not use franz-go's decoder, which unpacks every record without a limit.
+func firstRecord(p kmsg.FetchResponseTopicPartition, offset int64) (found *lag.Record, next int64, _ error) {
+	aborts := NewAborts(p.AbortedTransactions)
+	for batch, err := range recordbatch.Split(p.RecordBatches) {
+		h, parseErr := recordbatch.Parse(batch)
+		if err = cmp.Or(err, parseErr); err == nil && !aborts.Hides(h, batch) {
+			err = recordbatch.Iterate(batch, ageBatchBytesMax, func(r recordbatch.Record) bool {
+				if r.Offset >= offset {
+					found = &lag.Record{Offset: r.Offset, Time: time.UnixMilli(r.TimestampMs)}
+				}
+				return found == nil
+			})
+		}
+		switch {
+		case errors.Is(err, recordbatch.ErrExpansion):
+			return &lag.Record{Offset: max(offset, h.BaseOffset), Time: time.UnixMilli(h.MaxTimestamp)}, offset, nil
+		case found != nil && found.Time.UnixMilli() < 0:
+			return nil, offset, fmt.Errorf("the record at offset %d has no timestamp", found.Offset)
+		case found != nil || err != nil:
+			return found, offset, err
+		}
+		offset = max(offset, h.NextOffset())
+	}
+	return nil, offset, kerr.ErrorForCode(p.ErrorCode)
 }

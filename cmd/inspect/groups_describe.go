@@ -185,8 +185,12 @@ func setClassicGroup(g *lag.Group, d kmsg.DescribeGroupsResponseGroup) {
 			_, _ = subscription.ReadFrom(m.ProtocolMetadata), assigned.ReadFrom(m.MemberAssignment)
 		}
 		member.Topics = subscription.Topics
+		byTopic := map[string][]int32{} // a client can repeat a topic, and each Add sorts
 		for _, t := range assigned.Topics {
-			member.Assignment.Add(t.Topic, t.Partitions)
+			byTopic[t.Topic] = append(byTopic[t.Topic], t.Partitions...)
+		}
+		for topic, numbers := range byTopic {
+			member.Assignment.Add(topic, numbers)
 		}
 		g.Members = append(g.Members, member)
 	}

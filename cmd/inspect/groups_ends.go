@@ -9,11 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 )
 
-// endAttempts limits the requests to a partition whose leader has just changed.
-const endAttempts = 4
+const (
+	// endAttempts limits the requests to a partition whose leader has just changed.
+	endAttempts = 4
+	// namedTopicsMax limits the names in a Metadata request. Members can subscribe to any number of invented topics, and
+	// a broker refuses a request that is too large.
+	namedTopicsMax = 1000
+)
 
 // topicLeaders has the id of a topic, and the leader of each partition or -1.
 type topicLeaders struct {
@@ -23,11 +29,18 @@ type topicLeaders struct {
 
 // metadataOf returns the brokers and the named topics. It bypasses the client's cache, which can be 5 s old.
 func (a *Admin) metadataOf(ctx context.Context, topics []string) (*kmsg.MetadataResponse, error) {
-	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
+	req, wanted := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}, map[string]bool{}
 	for _, name := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		req.Topics, wanted[name] = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name}), true
 	}
-	return req.RequestWith(ctx, a.Kafka)
+	if len(topics) > namedTopicsMax {
+		req.Topics = nil // all
+	}
+	resp, err := req.RequestWith(ctx, a.Kafka)
+	if err == nil {
+		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.Topic == nil || !wanted[*t.Topic] })
+	}
+	return resp, err
 }
 
 // leadersIn leaves out the topics that are missing or denied.
@@ -91,6 +104,7 @@ func (a *Admin) readEnds(ctx context.Context, groups []*lag.Group) (map[string]t
 		}
 		maps.Copy(names, g.Subscribed())
 	}
+	maps.DeleteFunc(names, func(name string, _ bool) bool { return fsm.CheckTopicName(name) != nil })
 	topics, ends, err := a.endsOf(ctx, slices.Collect(maps.Keys(names)))
 	if err != nil {
 		return nil, err

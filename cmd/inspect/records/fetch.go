@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -59,7 +58,7 @@ func (f fetcher) batches(ctx context.Context, s Span, visit func(recordbatch.Hea
 		if err != nil {
 			return s.From, Failure(f.topic.PartitionName(s.Partition), err)
 		}
-		aborts := newAborts(resp.AbortedTransactions)
+		aborts := inspect.NewAborts(resp.AbortedTransactions)
 		for batch, err := range recordbatch.Split(resp.RecordBatches) {
 			h, parseErr := recordbatch.Parse(batch)
 			if err := cmp.Or(err, parseErr); err != nil {
@@ -68,7 +67,7 @@ func (f fetcher) batches(ctx context.Context, s Span, visit func(recordbatch.Hea
 			if h.BaseOffset >= s.To {
 				return s.To, nil
 			}
-			if !aborts.hides(h, batch) && h.RecordCount > 0 && h.LastOffset() >= s.From && !visit(h, batch) {
+			if !aborts.Hides(h, batch) && h.RecordCount > 0 && h.LastOffset() >= s.From && !visit(h, batch) {
 				return max(s.From, h.BaseOffset), nil
 			}
 			s.From = max(s.From, h.NextOffset())
@@ -122,35 +121,6 @@ func iterate(batch []byte, visit func(recordbatch.Record) bool) error {
 		return fmt.Errorf("%w when decompressed", errBatchTooLarge)
 	}
 	return err
-}
-
-// aborts finds the record batches of aborted transactions in a fetch response, as Kafka's CompletedFetch does.
-type aborts struct {
-	// ahead holds the transactions that have not begun yet, by first offset.
-	ahead []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	// open holds the producers whose current transaction is aborted.
-	open map[int64]bool
-}
-
-func newAborts(listed []kmsg.FetchResponseTopicPartitionAbortedTransaction) *aborts {
-	slices.SortFunc(listed, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	return &aborts{ahead: listed, open: map[int64]bool{}}
-}
-
-// hides reports whether a consumer skips a batch. It must see all batches in order.
-func (a *aborts) hides(h recordbatch.Header, batch []byte) bool {
-	for ; len(a.ahead) > 0 && a.ahead[0].FirstOffset <= h.LastOffset(); a.ahead = a.ahead[1:] {
-		a.open[a.ahead[0].ProducerID] = true
-	}
-	if !h.IsControl() {
-		return h.IsTransactional() && a.open[h.ProducerID]
-	}
-	if marker, err := recordbatch.ParseMarker(batch); err == nil && !marker.Commit {
-		delete(a.open, h.ProducerID)
-	}
-	return true
 }
 
 // SkipHidden returns the start of the first record batch that a consumer gets records from in a span. It returns the
