@@ -73,11 +73,11 @@ func (c *cluster) runConsole(ctx context.Context, listener *net.TCPListener) err
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, c.options.Executable, console, "--data", c.where.dir, "--listen-fd", "3")
+	cmd := exec.CommandContext(ctx, c.options.Executable, console, "--data", c.options.Data, "--listen-fd", "3")
 	if c.state.Secure { // the console has the super user's certificate, and every user of the machine can reach its port
 		cmd.Args = append(cmd.Args, "--auth-sasl", "SCRAM-SHA-512")
 	}
-	cmd.Env = append(childEnvironment(os.Environ()), "SKIFF_SCHEMA_REGISTRY="+os.Getenv("SKIFF_SCHEMA_REGISTRY"))
+	cmd.Env = append(childEnvironment(os.Environ()), "SKIFF_DATA="+os.Getenv("SKIFF_DATA"), "SKIFF_SCHEMA_REGISTRY="+os.Getenv("SKIFF_SCHEMA_REGISTRY"))
 	cmd.Stderr, cmd.ExtraFiles = c.options.Stderr, []*os.File{socket}
 	err = c.launch.children.Start(cmd)
 	if _ = socket.Close(); err != nil {
