@@ -60,6 +60,8 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 		}
 	})
 	t.Run("cost", func(t *testing.T) { measureOpenPages(t, c, site, alone) })
+	t.Logf("the console's peak resident memory before it reads records: %d MB", peakResidentBytes(t, process.PID())/1e6)
+	openLargeRecords(t, c, site)
 	peak := peakResidentBytes(t, process.PID())
 	if t.Logf("the console's peak resident memory: %d MB", peak/1e6); peak >= residentMax {
 		t.Errorf("want less than %d MB", residentMax/1_000_000)
@@ -99,6 +101,23 @@ func measureOpenPages(t *testing.T, c *harness.Cluster, first string, alone floa
 		stop()
 		if t.Logf("%s open: the cluster uses %+.2f %% of a core for each console", path, added); added >= corePercentMax {
 			t.Errorf("want less than %.0f %%", corePercentMax)
+		}
+	}
+}
+
+// openLargeRecords writes three records of 10 MB. Then it opens their list, their pages and their downloads.
+func openLargeRecords(t *testing.T, c *harness.Cluster, site string) {
+	if _, err := c.Skiff("topic", "create", "large", "--config", "max.message.bytes=11000000"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.SkiffWithInput(strings.Repeat(strings.Repeat("x", 10_000_000)+"\n", 3), "topic", "produce", "large"); err != nil {
+		t.Fatal(err)
+	}
+	for offset := range 3 {
+		for _, path := range []string{"", fmt.Sprint("/0/", offset), fmt.Sprint("/0/", offset, "/value")} {
+			if page, err := getPage(t.Context(), site+"/topics/large/records"+path); err != nil || !strings.Contains(page, "xxxxxxxx") {
+				t.Errorf("records%s lacks the record: %v", path, err)
+			}
 		}
 	}
 }
