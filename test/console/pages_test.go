@@ -33,7 +33,7 @@ func visits(healthy int64) []visit {
 		{"overview", "/", 200, []string{"Broker 4 is down", "lonely-0 has no leader", "active controller", "Running moves"}},
 		{"overview-past", "/" + at, 200, []string{"Everything works", "4 of 4 active"}},
 		{"brokers", "/brokers", 200, []string{"Broker 4 is down", "Free disk"}},
-		{"broker", "/brokers/1", 200, []string{"Log directories", "Configuration", "GiB"}},
+		{"broker", "/brokers/1", 200, []string{"Log directories", "Configuration", "iB free"}},
 		{"broker-down", "/brokers/4", 200, []string{"Broker 4 is down", "skiff node restart b4"}},
 		{"topics", "/topics", 200, []string{"orders", "under-replicated", "MiB"}},
 		{"topic", "/topics/orders", 200, []string{"because broker 4 is down", "billing", markup}},
