@@ -140,8 +140,8 @@ suite() {
 	bench/pipe) ## compare `skiff topic produce` and `consume` with kcat (needs kcat)
 		go test -run '^$' -bench PipeAgainstKcat -benchtime 5x ./test/e2e
 		;;
-	bench/console) ## measure `skiff console` with 10,000 partitions and 100,000 changes (needs 20,000 open files)
-		SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestConsoleOfALargeClusterIsQuickAndCheap ./test/e2e
+	bench/console) ## measure `skiff console` with 10,000 partitions and 100,000 changes (needs Linux and 20,000 open files)
+		TMPDIR=/dev/shm SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestConsoleOfALargeClusterIsQuickAndCheap ./test/e2e
 		;;
 	bench/tls) ## compare the CPU time of the servers for each GB, with and without TLS
 		go test -run '^$' -bench TLSOverhead -benchtime 5x ./test/security

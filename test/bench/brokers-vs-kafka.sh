@@ -147,7 +147,7 @@ measure() { # measure kafka|skiff PHASE
 [[ -n ${BIN:-} ]] || go build -o "$bin/" ./cmd/skiff ./test/bench/load
 [[ -n ${KAFKA_LIBS:-} ]] || mvn -q -B -f test/conformance/testdata/pom.xml dependency:copy-dependencies \
 	-DincludeScope=runtime -DoutputDirectory="$libs"
-echo "$(basename "$libs"/kafka_2.*.jar .jar), Skiff $(git describe --tags --always --dirty), $(nproc) cores," \
+echo "$(basename "$libs"/kafka_2.*[0-9].jar .jar), Skiff $(git describe --tags --always --dirty), $(nproc) cores," \
 	"load average $(cut -d' ' -f1-3 /proc/loadavg)"
 for ((round = 0; round < rounds; round++)); do
 	order=(kafka skiff)
