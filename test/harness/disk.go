@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // The file systems of a Disk.
@@ -240,8 +242,13 @@ func (d *Disk) Fill() error {
 	return nil
 }
 
-// Free undoes Fill.
-func (d *Disk) Free() error { return d.removeFile(fillerFile) }
+// Free undoes Fill. It syncs the directory, because otherwise the next Fail could bring the filler back.
+func (d *Disk) Free() error {
+	if err := d.removeFile(fillerFile); err != nil {
+		return err
+	}
+	return disk.SyncDir(d.path)
+}
 
 // removeFile removes a file if it exists.
 func (d *Disk) removeFile(name string) error {

@@ -44,6 +44,17 @@ func TestAPowerCutKeepsOnlyWhatWasSynced(t *testing.T) {
 	}
 }
 
+func TestAPowerCutDoesNotFillAFreedDiskAgain(t *testing.T) {
+	for _, fileSystem := range []string{harness.Ext4, harness.XFS} {
+		t.Run(fileSystem, func(t *testing.T) {
+			harness.NeedDisks(t, fileSystem)
+			d := harness.MountDisks(t, t.TempDir(), fileSystem, diskBytes, "d")["d"]
+			must(t, errors.Join(d.Fill(), d.Sync(), d.Free(), d.Fail(), d.Reboot()))
+			must(t, os.WriteFile(filepath.Join(d.Path(), "file"), make([]byte, 10<<20), 0o600))
+		})
+	}
+}
+
 func TestAFaultyDiskRefusesWritesUntilItIsRepaired(t *testing.T) {
 	harness.NeedDisks(t, harness.Ext4)
 	d := harness.MountDisks(t, t.TempDir(), harness.Ext4, diskBytes, "d")["d"]
