@@ -17,21 +17,32 @@ type PlanOptions struct {
 	Exclude []int32
 	// Replicas is the minimum replication factor. Partitions with more replicas keep them.
 	Replicas int
+	// Dead lists brokers to move all replicas off because they stay fenced.
+	Dead []int32
+	// Settled has the partitions that moved recently.
+	Settled map[fsm.PartitionID]bool
+	// Tolerance is the accepted difference in bytes. The zero value selects the default.
+	Tolerance Tolerance
 }
 
-// Move is the reassignment of one partition.
-type Move struct {
-	// Topic and Partition name the partition.
-	Topic     string
-	Partition int32
-	// From is the current replica list and To the target. The first replica is the preferred leader.
-	From, To []int32
+// Tolerance is the difference in bytes between brokers that a plan accepts.
+type Tolerance struct {
+	Percent int
+	Bytes   int64
 }
 
-// Added returns the brokers that must copy the partition.
-func (m Move) Added() []int32 { return without(m.To, m.From...) }
+// Plan returns the moves that balance the cluster.
+func Plan(img *fsm.Image, _ Usage, o PlanOptions) (*Proposal, error) {
+	o.Exclude = slices.Concat(o.Exclude, o.Dead)
+	moves, err := planCounts(img, o)
+	for i, m := range moves {
+		topic, _ := img.TopicByName(m.Topic)
+		moves[i].ID, moves[i].Code = fsm.PartitionID{Topic: topic.ID(), Partition: m.Partition}, MoveTopicSpread
+	}
+	return &Proposal{Moves: slices.DeleteFunc(moves, func(m Move) bool { return o.Settled[m.ID] }), CountsOnly: true}, err
+}
 
-// Plan returns reassignments that spread replicas and preferred leaders evenly over brokers and racks.
+// planCounts returns reassignments that spread replicas and preferred leaders evenly over brokers and racks.
 //
 // Copying data is the expensive part, so Plan improves the current assignment step by step. Running the placer again
 // would move nearly every replica. The steps are:
@@ -47,7 +58,7 @@ func (m Move) Added() []int32 { return without(m.To, m.From...) }
 // Each step keeps what the earlier ones achieved: step 3 never worsens the rack spread, and step 4 moves no replica.
 // The search is greedy, so the number of moves is not always the minimum. With PlanOptions.Topics set, the load of
 // other topics is ignored.
-func Plan(img *fsm.Image, o PlanOptions) ([]Move, error) {
+func planCounts(img *fsm.Image, o PlanOptions) ([]Move, error) {
 	p, err := newPlanner(img, o)
 	if err != nil {
 		return nil, err

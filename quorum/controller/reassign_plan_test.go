@@ -72,7 +72,7 @@ func TestPlanFillsANewBroker(t *testing.T) {
 		at = append(at, []int32{int32(i%3) + 1, int32((i+1)%3) + 1})
 	}
 	w := planWorld(t, 4, 0, at)
-	moves, err := Plan(w.img, PlanOptions{})
+	moves, err := planCounts(w.img, PlanOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestPlanFillsANewBroker(t *testing.T) {
 	if !level(replicas) || !level(leaders) || copied != replicas[3] {
 		t.Errorf("replicas %v, leaders %v, %d copied", replicas, leaders, copied)
 	}
-	if again, err := Plan(moved(t, w, moves), PlanOptions{}); err != nil || len(again) > 0 {
+	if again, err := planCounts(moved(t, w, moves), PlanOptions{}); err != nil || len(again) > 0 {
 		t.Errorf("the plan after the plan has %d moves, %v", len(again), err)
 	}
 }
@@ -108,7 +108,7 @@ func moved(t *testing.T, w *world, moves []Move) *fsm.Image {
 // In a balanced cluster, replicas on other brokers do not move.
 func TestPlanEmptiesAnExcludedBroker(t *testing.T) {
 	w := planWorld(t, 4, 2, [][]int32{{1, 2}, {2, 3}, {3, 4}, {4, 1}})
-	moves, err := Plan(w.img, PlanOptions{Exclude: []int32{4}})
+	moves, err := planCounts(w.img, PlanOptions{Exclude: []int32{4}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,10 +117,10 @@ func TestPlanEmptiesAnExcludedBroker(t *testing.T) {
 			t.Errorf("%s is still on broker 4: %v", key, ids)
 		}
 	}
-	if _, err := Plan(w.img, PlanOptions{Exclude: []int32{2, 3, 4}}); err == nil {
+	if _, err := planCounts(w.img, PlanOptions{Exclude: []int32{2, 3, 4}}); err == nil {
 		t.Error("two replicas on one broker")
 	}
-	if _, err := Plan(w.img, PlanOptions{Topics: []string{"nope"}}); err == nil {
+	if _, err := planCounts(w.img, PlanOptions{Topics: []string{"nope"}}); err == nil {
 		t.Error("a topic that does not exist")
 	}
 }
@@ -140,7 +140,7 @@ func TestPlansAreLevelAndSpread(t *testing.T) {
 			at = append(at, ids)
 		}
 		w := planWorld(t, brokers, racks, at)
-		moves, err := Plan(w.img, PlanOptions{})
+		moves, err := planCounts(w.img, PlanOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -204,7 +204,7 @@ func TestPreferencesAreLevelled(t *testing.T) {
 func TestPlanGivesMoreReplicas(t *testing.T) {
 	w := planWorld(t, 6, 3, [][]int32{{1, 2}, {2, 3}, {3, 4}, {4, 5}})
 	img := moved(t, w, []Move{{Topic: "foo", Partition: 3, To: []int32{4, 5, 6, 1}}})
-	moves, err := Plan(img, PlanOptions{Replicas: 3})
+	moves, err := planCounts(img, PlanOptions{Replicas: 3})
 	if err != nil || len(moves) < 3 {
 		t.Fatalf("%d moves: %v", len(moves), err)
 	}
@@ -217,7 +217,7 @@ func TestPlanGivesMoreReplicas(t *testing.T) {
 			t.Errorf("%s has the replicas %v in %d racks", key, ids, len(racks))
 		}
 	}
-	if _, err := Plan(w.img, PlanOptions{Replicas: 7}); err == nil {
+	if _, err := planCounts(w.img, PlanOptions{Replicas: 7}); err == nil {
 		t.Error("seven replicas on six brokers")
 	}
 }

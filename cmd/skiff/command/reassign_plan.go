@@ -39,11 +39,11 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 			if err := checkPlanned(img, o); err != nil {
 				return err
 			}
-			moves, err := controller.Plan(img, o)
+			proposal, err := controller.Plan(img, controller.Usage{}, o)
 			if err != nil {
 				return exit.Failed("`skiff broker list` shows which brokers are active", "plan: %v", err)
 			}
-			plan := []plannedMove{}
+			moves, plan := proposal.Moves, []plannedMove{}
 			table := output.Rows{Head: []string{"topic", "partition", "from", "to", "copied"}}
 			copied := 0
 			for _, m := range moves {
