@@ -30,7 +30,7 @@ type running struct {
 	// logs.
 	stopSession, stopMetadata context.CancelFunc
 	session, metadata         sync.WaitGroup
-	// reporting tracks the three reporters, the assigner, the two watchers, the lag sampler and the fetchers of
+	// reporting tracks the four reporters, the assigner, the two watchers, the lag sampler and the fetchers of
 	// OAUTHBEARER keys. They stop with the session.
 	reporting sync.WaitGroup
 	servers   sync.WaitGroup
@@ -63,6 +63,7 @@ func (b *Broker) start(ctx context.Context) *running {
 	r.reporting.Go(func() { b.reports.run(sessionCtx) })
 	r.reporting.Go(func() { b.reportPositions(sessionCtx) })
 	r.reporting.Go(func() { b.reportHealth(sessionCtx) })
+	r.reporting.Go(func() { b.reportUsage(sessionCtx) })
 	r.reporting.Go(func() { b.watchTransactions(sessionCtx) })
 	r.reporting.Go(func() { b.lag.Run(sessionCtx) })
 	r.reporting.Go(func() { b.assigner.run(sessionCtx) })

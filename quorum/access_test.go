@@ -115,7 +115,7 @@ func TestANodeSpeaksOnlyForItself(t *testing.T) {
 			q.wantLogged("request="+name+" reason=wrong_node_identity", 1)
 			q.wantAccess(false, otherRole, name, strings.Replace(request, "ID", "2", 1))
 		}
-		for name := range strings.FieldsSeq("Register Session AlterPartitions ReserveProducerIDs ReportInventory AssignReplicas UploadCopy") {
+		for name := range strings.FieldsSeq("Register Session AlterPartitions ReserveProducerIDs ReportInventory AssignReplicas ReportUsage UploadCopy") {
 			check(broker, controller, name, "broker_id: ID")
 		}
 		check(broker, controller, "ReportPosition", "position {broker_id: ID}")

@@ -36,6 +36,8 @@ type directory struct {
 	Directory
 	// strays manages the partitions/ and stray/ subdirectories. It is nil if the directory was offline at startup.
 	strays *stray.Store
+	// device identifies the file system on this machine. It is empty if it is unknown.
+	device string
 	// staleAges is true if the ages of the strays could not be reset after a restore.
 	staleAges atomic.Bool
 	// pathWatch detects that partitions/ was deleted or unmounted.
@@ -115,7 +117,7 @@ func (m *Manager) openDirectories() error {
 			d.fail(err)
 			continue
 		}
-		d.strays = strays
+		d.strays, d.device = strays, stray.Device(c.Path)
 		d.measure()
 		if d.pathWatch, err = disk.WatchPath(filepath.Join(c.Path, stray.PartitionsDir)); err != nil {
 			d.fail(err)

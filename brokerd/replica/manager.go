@@ -150,6 +150,7 @@ type Manager struct {
 	proposer  *proposer
 	counters  counters
 	contacts  contacts
+	removals  removals
 	// transacting has the led partitions that may have open transactions as its keys.
 	transacting sync.Map
 	// sending and receiving throttle replication as leader and as follower.

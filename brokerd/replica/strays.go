@@ -15,6 +15,7 @@ import (
 // after a minute; keeping it allows a mistaken deletion to be undone. past is the metadata that still contains the
 // topic.
 func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
+	defer m.removals.begin()()
 	m.fetchers.release(id)
 	m.inventory.savedLate(id, false)
 	m.misplaced.forget(id)
@@ -122,6 +123,7 @@ func (m *Manager) purgeStrays(now time.Time) error {
 	if !m.mayDelete() {
 		return nil
 	}
+	defer m.removals.begin()()
 	var err error
 	for _, d := range m.online() {
 		policy := stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.strayFreeBytesMin(d), Free: d.freeBytes}

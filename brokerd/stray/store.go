@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -58,6 +59,8 @@ type Store struct {
 	dataDir string
 	logger  hclog.Logger
 	do      operations
+	// measured is the cache of Bytes.
+	measured atomic.Pointer[measured]
 
 	// mu guards the following.
 	mu sync.Mutex

@@ -50,6 +50,7 @@ func (c *Core) startTasks(now time.Time, img *fsm.Image) {
 	c.liveness.Reset(img, now)
 	c.recovery.begin(img.ClaimOffset(), now)
 	c.mutations.Reset()
+	c.usage.Reset()
 	c.unclean = uncleanElections{}
 	c.watch.Claimed(img, now)
 	c.nextTick = now.Add(c.cfg.tick())

@@ -76,6 +76,8 @@ type Core struct {
 	refused        []controller.RefusedProbe
 	// mutations tracks the use of controller_mutation_rate quotas (KIP-599). A new claim resets it.
 	mutations *controller.MutationQuotas
+	// usage holds the disk usage of the brokers. A new claim resets it.
+	usage *controller.UsageReports
 	// recovery schedules the elections after a restore.
 	recovery recovery
 	unclean  uncleanElections
@@ -119,6 +121,7 @@ func NewCore(cfg Config) *Core {
 		watch:      controller.NewWatch(), brokersChanged: true,
 		recovery:  recovery{inventories: controller.NewInventories()},
 		mutations: controller.NewMutationQuotas(),
+		usage:     controller.NewUsageReports(),
 		tasks:     newPeriodicTasks(cfg),
 		stallMax:  cfg.SessionTimeout / 2,
 	}

@@ -47,6 +47,8 @@ type SoftState struct {
 	Mutations *MutationQuotas
 	// Inventories holds the logs that brokers have reported. Nil counts as empty.
 	Inventories *Inventories
+	// UsageReports holds the free space and replica sizes that brokers have reported. Nil counts as empty.
+	UsageReports *UsageReports
 	// Voters are the Raft voters. If it is nil, the registered quorum nodes count as the voters.
 	Voters []Voter
 }

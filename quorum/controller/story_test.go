@@ -82,7 +82,7 @@ func newWorld(t tester) *world {
 	w.env = &Env{
 		Now: start, Rand: rand.New(rand.NewPCG(1, 2)), Limits: DefaultLimits(), Defaults: KafkaDefaults(),
 		Cause: &metadatav1.Cause{Principal: "User:story"}, RequestID: fsm.UUID{0xbb, 1},
-		SoftState: SoftState{Liveness: w.liveness, Inventories: NewInventories(), Mutations: NewMutationQuotas()},
+		SoftState: SoftState{Liveness: w.liveness, Inventories: NewInventories(), Mutations: NewMutationQuotas(), UsageReports: NewUsageReports()},
 	}
 	w.env.Inventories.Reset(-1, start)
 	return w

@@ -47,6 +47,7 @@ var accessRules = map[string]accessRule{
 	controllerv1.BrokerService_ReserveProducerIDs_FullMethodName: {roles: brokers, sender: senderID},
 	controllerv1.BrokerService_ReportInventory_FullMethodName:    {roles: brokers, sender: senderID},
 	controllerv1.BrokerService_AssignReplicas_FullMethodName:     {roles: brokers, sender: senderID},
+	controllerv1.BrokerService_ReportUsage_FullMethodName:        {roles: brokers, sender: senderID},
 
 	// These carry SCRAM keys, so only nodes and super users may read them.
 	controllerv1.MetadataService_Follow_FullMethodName: {roles: allNodes},
@@ -99,6 +100,7 @@ var accessRules = map[string]accessRule{
 	controllerv1.AdminService_ElectAwaiting_FullMethodName:      {acl: alterCluster},
 	controllerv1.AdminService_UndeleteTopic_FullMethodName:      {acl: alterCluster},
 	controllerv1.AdminService_ListAwaiting_FullMethodName:       {acl: describeCluster},
+	controllerv1.AdminService_DescribeUsage_FullMethodName:      {acl: describeCluster},
 	controllerv1.AdminService_ListStrays_FullMethodName:         {acl: describeCluster},
 	controllerv1.AdminService_Diagnose_FullMethodName:           {acl: describeCluster},
 

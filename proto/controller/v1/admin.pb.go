@@ -5139,7 +5139,7 @@ var File_controller_v1_admin_proto protoreflect.FileDescriptor
 
 const file_controller_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x19controller/v1/admin.proto\x12\rcontroller.v1\x1a\x19controller/v1/error.proto\x1a\x18metadata/v1/record.proto\"\xb1\x02\n" +
+	"\x19controller/v1/admin.proto\x12\rcontroller.v1\x1a\x19controller/v1/error.proto\x1a\x19controller/v1/usage.proto\x1a\x18metadata/v1/record.proto\"\xb1\x02\n" +
 	"\x0eRequestContext\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12(\n" +
@@ -5534,7 +5534,7 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x1fFEATURE_UPDATE_TYPE_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bFEATURE_UPDATE_TYPE_UPGRADE\x10\x01\x12&\n" +
 	"\"FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE\x10\x02\x12(\n" +
-	"$FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE\x10\x032\xd1\v\n" +
+	"$FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE\x10\x032\xad\f\n" +
 	"\fAdminService\x12W\n" +
 	"\fCreateTopics\x12\".controller.v1.CreateTopicsRequest\x1a#.controller.v1.CreateTopicsResponse\x12W\n" +
 	"\fDeleteTopics\x12\".controller.v1.DeleteTopicsRequest\x1a#.controller.v1.DeleteTopicsResponse\x12W\n" +
@@ -5542,7 +5542,8 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x10UnregisterBroker\x12&.controller.v1.UnregisterBrokerRequest\x1a'.controller.v1.UnregisterBrokerResponse\x12W\n" +
 	"\fAlterConfigs\x12\".controller.v1.AlterConfigsRequest\x1a#.controller.v1.AlterConfigsResponse\x12c\n" +
 	"\x10CreatePartitions\x12&.controller.v1.CreatePartitionsRequest\x1a'.controller.v1.CreatePartitionsResponse\x12i\n" +
-	"\x12AlterReassignments\x12(.controller.v1.AlterReassignmentsRequest\x1a).controller.v1.AlterReassignmentsResponse\x12f\n" +
+	"\x12AlterReassignments\x12(.controller.v1.AlterReassignmentsRequest\x1a).controller.v1.AlterReassignmentsResponse\x12Z\n" +
+	"\rDescribeUsage\x12#.controller.v1.DescribeUsageRequest\x1a$.controller.v1.DescribeUsageResponse\x12f\n" +
 	"\x11AlterClientQuotas\x12'.controller.v1.AlterClientQuotasRequest\x1a(.controller.v1.AlterClientQuotasResponse\x12]\n" +
 	"\x0eUpdateFeatures\x12$.controller.v1.UpdateFeaturesRequest\x1a%.controller.v1.UpdateFeaturesResponse\x12Q\n" +
 	"\n" +
@@ -5648,6 +5649,8 @@ var file_controller_v1_admin_proto_goTypes = []any{
 	(*v1.BrokerIDs)(nil),               // 75: metadata.v1.BrokerIDs
 	(*v1.QuotaEntity)(nil),             // 76: metadata.v1.QuotaEntity
 	(*v1.Record)(nil),                  // 77: metadata.v1.Record
+	(*DescribeUsageRequest)(nil),       // 78: controller.v1.DescribeUsageRequest
+	(*DescribeUsageResponse)(nil),      // 79: controller.v1.DescribeUsageResponse
 }
 var file_controller_v1_admin_proto_depIdxs = []int32{
 	71,  // 0: controller.v1.RequestContext.cause:type_name -> metadata.v1.Cause
@@ -5756,33 +5759,35 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	40,  // 103: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
 	45,  // 104: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
 	49,  // 105: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
-	53,  // 106: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
-	58,  // 107: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
-	22,  // 108: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
-	24,  // 109: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
-	26,  // 110: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
-	32,  // 111: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
-	34,  // 112: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
-	68,  // 113: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
-	38,  // 114: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
-	10,  // 115: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
-	14,  // 116: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
-	18,  // 117: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
-	21,  // 118: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
-	43,  // 119: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
-	47,  // 120: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
-	51,  // 121: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
-	56,  // 122: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
-	60,  // 123: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
-	23,  // 124: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
-	25,  // 125: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
-	27,  // 126: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
-	33,  // 127: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
-	35,  // 128: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
-	69,  // 129: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
-	39,  // 130: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
-	115, // [115:131] is the sub-list for method output_type
-	99,  // [99:115] is the sub-list for method input_type
+	78,  // 106: controller.v1.AdminService.DescribeUsage:input_type -> controller.v1.DescribeUsageRequest
+	53,  // 107: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
+	58,  // 108: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
+	22,  // 109: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
+	24,  // 110: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
+	26,  // 111: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
+	32,  // 112: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
+	34,  // 113: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
+	68,  // 114: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
+	38,  // 115: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
+	10,  // 116: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
+	14,  // 117: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
+	18,  // 118: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
+	21,  // 119: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
+	43,  // 120: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
+	47,  // 121: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
+	51,  // 122: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
+	79,  // 123: controller.v1.AdminService.DescribeUsage:output_type -> controller.v1.DescribeUsageResponse
+	56,  // 124: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
+	60,  // 125: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
+	23,  // 126: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
+	25,  // 127: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
+	27,  // 128: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
+	33,  // 129: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
+	35,  // 130: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
+	69,  // 131: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
+	39,  // 132: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
+	116, // [116:133] is the sub-list for method output_type
+	99,  // [99:116] is the sub-list for method input_type
 	99,  // [99:99] is the sub-list for extension type_name
 	99,  // [99:99] is the sub-list for extension extendee
 	0,   // [0:99] is the sub-list for field type_name
@@ -5794,6 +5799,7 @@ func file_controller_v1_admin_proto_init() {
 		return
 	}
 	file_controller_v1_error_proto_init()
+	file_controller_v1_usage_proto_init()
 	file_controller_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[39].OneofWrappers = []any{}

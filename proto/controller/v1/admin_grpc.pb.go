@@ -26,6 +26,7 @@ const (
 	AdminService_AlterConfigs_FullMethodName       = "/controller.v1.AdminService/AlterConfigs"
 	AdminService_CreatePartitions_FullMethodName   = "/controller.v1.AdminService/CreatePartitions"
 	AdminService_AlterReassignments_FullMethodName = "/controller.v1.AdminService/AlterReassignments"
+	AdminService_DescribeUsage_FullMethodName      = "/controller.v1.AdminService/DescribeUsage"
 	AdminService_AlterClientQuotas_FullMethodName  = "/controller.v1.AdminService/AlterClientQuotas"
 	AdminService_UpdateFeatures_FullMethodName     = "/controller.v1.AdminService/UpdateFeatures"
 	AdminService_HoldBroker_FullMethodName         = "/controller.v1.AdminService/HoldBroker"
@@ -58,6 +59,8 @@ type AdminServiceClient interface {
 	CreatePartitions(ctx context.Context, in *CreatePartitionsRequest, opts ...grpc.CallOption) (*CreatePartitionsResponse, error)
 	// AlterReassignments starts and cancels moves of replicas (Kafka's AlterPartitionReassignments). Each partition has a separate result.
 	AlterReassignments(ctx context.Context, in *AlterReassignmentsRequest, opts ...grpc.CallOption) (*AlterReassignmentsResponse, error)
+	// DescribeUsage returns the free space and the replica sizes that the brokers have reported.
+	DescribeUsage(ctx context.Context, in *DescribeUsageRequest, opts ...grpc.CallOption) (*DescribeUsageResponse, error)
 	// AlterClientQuotas sets and removes quotas. Each entity has a separate result.
 	AlterClientQuotas(ctx context.Context, in *AlterClientQuotasRequest, opts ...grpc.CallOption) (*AlterClientQuotasResponse, error)
 	// UpdateFeatures changes feature levels, all or none.
@@ -150,6 +153,16 @@ func (c *adminServiceClient) AlterReassignments(ctx context.Context, in *AlterRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AlterReassignmentsResponse)
 	err := c.cc.Invoke(ctx, AdminService_AlterReassignments_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) DescribeUsage(ctx context.Context, in *DescribeUsageRequest, opts ...grpc.CallOption) (*DescribeUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeUsageResponse)
+	err := c.cc.Invoke(ctx, AdminService_DescribeUsage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -267,6 +280,8 @@ type AdminServiceServer interface {
 	CreatePartitions(context.Context, *CreatePartitionsRequest) (*CreatePartitionsResponse, error)
 	// AlterReassignments starts and cancels moves of replicas (Kafka's AlterPartitionReassignments). Each partition has a separate result.
 	AlterReassignments(context.Context, *AlterReassignmentsRequest) (*AlterReassignmentsResponse, error)
+	// DescribeUsage returns the free space and the replica sizes that the brokers have reported.
+	DescribeUsage(context.Context, *DescribeUsageRequest) (*DescribeUsageResponse, error)
 	// AlterClientQuotas sets and removes quotas. Each entity has a separate result.
 	AlterClientQuotas(context.Context, *AlterClientQuotasRequest) (*AlterClientQuotasResponse, error)
 	// UpdateFeatures changes feature levels, all or none.
@@ -315,6 +330,9 @@ func (UnimplementedAdminServiceServer) CreatePartitions(context.Context, *Create
 }
 func (UnimplementedAdminServiceServer) AlterReassignments(context.Context, *AlterReassignmentsRequest) (*AlterReassignmentsResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method AlterReassignments not implemented")
+}
+func (UnimplementedAdminServiceServer) DescribeUsage(context.Context, *DescribeUsageRequest) (*DescribeUsageResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method DescribeUsage not implemented")
 }
 func (UnimplementedAdminServiceServer) AlterClientQuotas(context.Context, *AlterClientQuotasRequest) (*AlterClientQuotasResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method AlterClientQuotas not implemented")
@@ -486,6 +504,24 @@ func _AdminService_AlterReassignments_Handler(srv interface{}, ctx context.Conte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).AlterReassignments(ctx, req.(*AlterReassignmentsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_DescribeUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DescribeUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DescribeUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DescribeUsage(ctx, req.(*DescribeUsageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -686,6 +722,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AlterReassignments",
 			Handler:    _AdminService_AlterReassignments_Handler,
+		},
+		{
+			MethodName: "DescribeUsage",
+			Handler:    _AdminService_DescribeUsage_Handler,
 		},
 		{
 			MethodName: "AlterClientQuotas",

@@ -1673,7 +1673,7 @@ var File_controller_v1_broker_proto protoreflect.FileDescriptor
 
 const file_controller_v1_broker_proto_rawDesc = "" +
 	"\n" +
-	"\x1acontroller/v1/broker.proto\x12\rcontroller.v1\x1a\x19controller/v1/error.proto\x1a\x18metadata/v1/record.proto\"\x94\x04\n" +
+	"\x1acontroller/v1/broker.proto\x12\rcontroller.v1\x1a\x19controller/v1/error.proto\x1a\x19controller/v1/usage.proto\x1a\x18metadata/v1/record.proto\"\x94\x04\n" +
 	"\x0fRegisterRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -1812,14 +1812,15 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x13AssignReplicaResult\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
-	"\x05error\x18\x03 \x01(\v2\x14.controller.v1.ErrorR\x05error2\xba\x04\n" +
+	"\x05error\x18\x03 \x01(\v2\x14.controller.v1.ErrorR\x05error2\x90\x05\n" +
 	"\rBrokerService\x12K\n" +
 	"\bRegister\x12\x1e.controller.v1.RegisterRequest\x1a\x1f.controller.v1.RegisterResponse\x12L\n" +
 	"\aSession\x12\x1d.controller.v1.SessionRequest\x1a\x1e.controller.v1.SessionResponse(\x010\x01\x12`\n" +
 	"\x0fAlterPartitions\x12%.controller.v1.AlterPartitionsRequest\x1a&.controller.v1.AlterPartitionsResponse\x12i\n" +
 	"\x12ReserveProducerIDs\x12(.controller.v1.ReserveProducerIDsRequest\x1a).controller.v1.ReserveProducerIDsResponse\x12b\n" +
 	"\x0fReportInventory\x12%.controller.v1.ReportInventoryRequest\x1a&.controller.v1.ReportInventoryResponse(\x01\x12]\n" +
-	"\x0eAssignReplicas\x12$.controller.v1.AssignReplicasRequest\x1a%.controller.v1.AssignReplicasResponseB;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
+	"\x0eAssignReplicas\x12$.controller.v1.AssignReplicasRequest\x1a%.controller.v1.AssignReplicasResponse\x12T\n" +
+	"\vReportUsage\x12!.controller.v1.ReportUsageRequest\x1a\".controller.v1.ReportUsageResponseB;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
 
 var (
 	file_controller_v1_broker_proto_rawDescOnce sync.Once
@@ -1859,6 +1860,8 @@ var file_controller_v1_broker_proto_goTypes = []any{
 	(*v1.Listener)(nil),                  // 21: metadata.v1.Listener
 	(*v1.Feature)(nil),                   // 22: metadata.v1.Feature
 	(*Error)(nil),                        // 23: controller.v1.Error
+	(*ReportUsageRequest)(nil),           // 24: controller.v1.ReportUsageRequest
+	(*ReportUsageResponse)(nil),          // 25: controller.v1.ReportUsageResponse
 }
 var file_controller_v1_broker_proto_depIdxs = []int32{
 	21, // 0: controller.v1.RegisterRequest.listeners:type_name -> metadata.v1.Listener
@@ -1881,14 +1884,16 @@ var file_controller_v1_broker_proto_depIdxs = []int32{
 	15, // 17: controller.v1.BrokerService.ReserveProducerIDs:input_type -> controller.v1.ReserveProducerIDsRequest
 	5,  // 18: controller.v1.BrokerService.ReportInventory:input_type -> controller.v1.ReportInventoryRequest
 	17, // 19: controller.v1.BrokerService.AssignReplicas:input_type -> controller.v1.AssignReplicasRequest
-	7,  // 20: controller.v1.BrokerService.Register:output_type -> controller.v1.RegisterResponse
-	9,  // 21: controller.v1.BrokerService.Session:output_type -> controller.v1.SessionResponse
-	13, // 22: controller.v1.BrokerService.AlterPartitions:output_type -> controller.v1.AlterPartitionsResponse
-	16, // 23: controller.v1.BrokerService.ReserveProducerIDs:output_type -> controller.v1.ReserveProducerIDsResponse
-	6,  // 24: controller.v1.BrokerService.ReportInventory:output_type -> controller.v1.ReportInventoryResponse
-	19, // 25: controller.v1.BrokerService.AssignReplicas:output_type -> controller.v1.AssignReplicasResponse
-	20, // [20:26] is the sub-list for method output_type
-	14, // [14:20] is the sub-list for method input_type
+	24, // 20: controller.v1.BrokerService.ReportUsage:input_type -> controller.v1.ReportUsageRequest
+	7,  // 21: controller.v1.BrokerService.Register:output_type -> controller.v1.RegisterResponse
+	9,  // 22: controller.v1.BrokerService.Session:output_type -> controller.v1.SessionResponse
+	13, // 23: controller.v1.BrokerService.AlterPartitions:output_type -> controller.v1.AlterPartitionsResponse
+	16, // 24: controller.v1.BrokerService.ReserveProducerIDs:output_type -> controller.v1.ReserveProducerIDsResponse
+	6,  // 25: controller.v1.BrokerService.ReportInventory:output_type -> controller.v1.ReportInventoryResponse
+	19, // 26: controller.v1.BrokerService.AssignReplicas:output_type -> controller.v1.AssignReplicasResponse
+	25, // 27: controller.v1.BrokerService.ReportUsage:output_type -> controller.v1.ReportUsageResponse
+	21, // [21:28] is the sub-list for method output_type
+	14, // [14:21] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -1900,6 +1905,7 @@ func file_controller_v1_broker_proto_init() {
 		return
 	}
 	file_controller_v1_error_proto_init()
+	file_controller_v1_usage_proto_init()
 	file_controller_v1_broker_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

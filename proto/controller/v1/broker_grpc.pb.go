@@ -25,6 +25,7 @@ const (
 	BrokerService_ReserveProducerIDs_FullMethodName = "/controller.v1.BrokerService/ReserveProducerIDs"
 	BrokerService_ReportInventory_FullMethodName    = "/controller.v1.BrokerService/ReportInventory"
 	BrokerService_AssignReplicas_FullMethodName     = "/controller.v1.BrokerService/AssignReplicas"
+	BrokerService_ReportUsage_FullMethodName        = "/controller.v1.BrokerService/ReportUsage"
 )
 
 // BrokerServiceClient is the client API for BrokerService service.
@@ -48,6 +49,8 @@ type BrokerServiceClient interface {
 	ReportInventory(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ReportInventoryRequest, ReportInventoryResponse], error)
 	// AssignReplicas says in which log directories the caller's replicas are (Kafka's AssignReplicasToDirs).
 	AssignReplicas(ctx context.Context, in *AssignReplicasRequest, opts ...grpc.CallOption) (*AssignReplicasResponse, error)
+	// ReportUsage sends the free space of the caller's disks and the sizes of its replicas. The controller keeps them in memory.
+	ReportUsage(ctx context.Context, in *ReportUsageRequest, opts ...grpc.CallOption) (*ReportUsageResponse, error)
 }
 
 type brokerServiceClient struct {
@@ -124,6 +127,16 @@ func (c *brokerServiceClient) AssignReplicas(ctx context.Context, in *AssignRepl
 	return out, nil
 }
 
+func (c *brokerServiceClient) ReportUsage(ctx context.Context, in *ReportUsageRequest, opts ...grpc.CallOption) (*ReportUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportUsageResponse)
+	err := c.cc.Invoke(ctx, BrokerService_ReportUsage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BrokerServiceServer is the server API for BrokerService service.
 // All implementations must embed UnimplementedBrokerServiceServer
 // for forward compatibility.
@@ -145,6 +158,8 @@ type BrokerServiceServer interface {
 	ReportInventory(grpc.ClientStreamingServer[ReportInventoryRequest, ReportInventoryResponse]) error
 	// AssignReplicas says in which log directories the caller's replicas are (Kafka's AssignReplicasToDirs).
 	AssignReplicas(context.Context, *AssignReplicasRequest) (*AssignReplicasResponse, error)
+	// ReportUsage sends the free space of the caller's disks and the sizes of its replicas. The controller keeps them in memory.
+	ReportUsage(context.Context, *ReportUsageRequest) (*ReportUsageResponse, error)
 	mustEmbedUnimplementedBrokerServiceServer()
 }
 
@@ -172,6 +187,9 @@ func (UnimplementedBrokerServiceServer) ReportInventory(grpc.ClientStreamingServ
 }
 func (UnimplementedBrokerServiceServer) AssignReplicas(context.Context, *AssignReplicasRequest) (*AssignReplicasResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method AssignReplicas not implemented")
+}
+func (UnimplementedBrokerServiceServer) ReportUsage(context.Context, *ReportUsageRequest) (*ReportUsageResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ReportUsage not implemented")
 }
 func (UnimplementedBrokerServiceServer) mustEmbedUnimplementedBrokerServiceServer() {}
 func (UnimplementedBrokerServiceServer) testEmbeddedByValue()                       {}
@@ -280,6 +298,24 @@ func _BrokerService_AssignReplicas_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _BrokerService_ReportUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServiceServer).ReportUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BrokerService_ReportUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServiceServer).ReportUsage(ctx, req.(*ReportUsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // BrokerService_ServiceDesc is the grpc.ServiceDesc for BrokerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -302,6 +338,10 @@ var BrokerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AssignReplicas",
 			Handler:    _BrokerService_AssignReplicas_Handler,
+		},
+		{
+			MethodName: "ReportUsage",
+			Handler:    _BrokerService_ReportUsage_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

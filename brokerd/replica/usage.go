@@ -1,0 +1,54 @@
+package replica
+
+import (
+	"sync/atomic"
+
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+// removals counts the moves to stray/ and the purges. During one, a log is neither a replica, nor a stray, nor free space.
+type removals struct{ begun, ended atomic.Int64 }
+
+// begin counts a removal, and returns the function that ends it.
+func (r *removals) begin() (end func()) {
+	r.begun.Add(1)
+	return func() { r.ended.Add(1) }
+}
+
+// Usage returns the space of the online directories and the size of each replica in them. FileSystem is only the device
+// number. ok is false if a log was removed meanwhile, because a disk that was just relieved would still look full.
+func (m *Manager) Usage() (dirs []*controllerv1.DirectoryUsage, sizes map[fsm.PartitionID]int64, ok bool) {
+	ended := m.removals.ended.Load()
+	held := m.openPartitions()
+	sizes = make(map[fsm.PartitionID]int64, len(held))
+	for _, p := range held {
+		if p.dir.err() == nil {
+			sizes[p.id] = p.log.SizeBytes()
+		}
+	}
+	for _, d := range m.online() {
+		u, err := m.directoryUsage(d)
+		if err != nil {
+			m.logger.Debug("cannot measure the usage of a log directory", "dir", d.Path, "error", err)
+		}
+		dirs = append(dirs, u)
+	}
+	return dirs, sizes, m.removals.begun.Load() == ended
+}
+
+// directoryUsage measures d. With an error, it returns what it could measure.
+func (m *Manager) directoryUsage(d *directory) (*controllerv1.DirectoryUsage, error) {
+	u := &controllerv1.DirectoryUsage{Directory: d.ID.Bytes(), FileSystem: d.device, ReserveBytes: d.space.reserve()}
+	free, total, err := d.diskSpace(d.Path)
+	if err != nil {
+		return u, err
+	}
+	if u.CapacityBytes = total; !d.space.rejected.Load() {
+		u.FreeBytes = free
+	}
+	if m.cfg.StrayFreeBytesMin >= 0 && m.mayDelete() {
+		u.ReclaimableBytes, err = d.strays.Bytes()
+	}
+	return u, err
+}
