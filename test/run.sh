@@ -113,6 +113,13 @@ suite() {
 		make --no-print-directory image
 		go test -C packaging -count=1 -v -timeout 20m -run "${RUN:-.}" -skip '^TestRelease' ./test
 		;;
+	long/kubernetes) ## install, update, damage and scale the Helm chart on a real kubelet, under load (needs root; see docs/internals/testing.md; RUN)
+		[[ -n ${IMAGE:-} ]] || make --no-print-directory image
+		mkdir -p bin
+		go test -c -tags "$TAGS" -o bin/kubernetes.test ./test/kubernetes
+		test/kubernetes/cluster.sh "${IMAGE:-dist/skiff-image.tar}" \
+			env -C test/kubernetes ../../bin/kubernetes.test -test.v -test.timeout 60m -test.run "${RUN:-.}"
+		;;
 	long/release) ## install the packages under systemd, and compare two builds (needs root, podman, debootstrap and kcat)
 		make --no-print-directory release
 		go test -C packaging -count=1 -v -timeout 20m -run '^TestRelease' ./test

@@ -21,24 +21,26 @@ const (
 type Load struct {
 	topic      string
 	partitions int
+	options    []kgo.Opt
 	producers  []*records.Producer
 	done       chan error
 	stop       context.CancelFunc
 }
 
-// StartLoad starts the producers and waits until every partition has acknowledged records.
-func StartLoad(t testing.TB, seeds []string, topic string, partitions, perSecond int) *Load {
+// StartLoad starts the producers and waits until every partition has acknowledged records. The options apply to
+// all of its clients, for example TLS.
+func StartLoad(t testing.TB, seeds []string, topic string, partitions, perSecond int, options ...kgo.Opt) *Load {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	t.Cleanup(stop)
-	l := &Load{topic: topic, partitions: partitions, done: make(chan error, producers), stop: stop}
+	l := &Load{topic: topic, partitions: partitions, options: options, done: make(chan error, producers), stop: stop}
 	for i := range producers {
 		p, err := records.NewProducer(records.ProducerOptions{
 			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond, ValueBytes: valueBytes,
-			Client: []kgo.Opt{
+			Client: append([]kgo.Opt{
 				kgo.RecordPartitioner(kgo.BasicConsistentPartitioner(inTurn)), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(200 * time.Millisecond),
 				kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
-			},
+			}, options...),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -106,7 +108,7 @@ func (l *Load) End(t testing.TB, seeds []string) string {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
 	defer cancel()
-	read, err := records.ReadAll(ctx, seeds, l.topic)
+	read, err := records.ReadAll(ctx, seeds, l.topic, l.options...)
 	if err != nil {
 		t.Fatal(err)
 	}

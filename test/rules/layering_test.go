@@ -135,6 +135,7 @@ var layers = []string{
 	"test/monitoring",
 	"test/programs",
 	"test/console",
+	"test/kubernetes",
 	"test/rules",
 }
 
