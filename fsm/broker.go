@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -85,6 +86,11 @@ type Broker struct {
 
 // Active reports whether the broker may lead and join an ISR: unfenced and not in controlled shutdown.
 func (b *Broker) Active() bool { return !b.Fenced && !b.InControlledShutdown }
+
+// ServesAsFollower reports whether consumers may read from the broker's followers; see [FeatureFollowerReads].
+func (b *Broker) ServesAsFollower() bool {
+	return slices.ContainsFunc(b.Features, func(f Feature) bool { return f.Name == FeatureFollowerReads })
+}
 
 // Listener returns the endpoint with this name.
 func (b *Broker) Listener(name string) (Listener, bool) { return findListener(b.Listeners, name) }

@@ -26,6 +26,9 @@ const (
 	// FeatureGroupVersion is 1 if consumers may use the group protocol of KIP-848. It follows [FeatureVersion] and is not
 	// stored.
 	FeatureGroupVersion = "group.version"
+	// FeatureFollowerReads is in the registration of a broker that serves consumers as a follower (KIP-392). It describes
+	// that process only, so the cluster has no level of it.
+	FeatureFollowerReads = "skiff.follower.reads"
 )
 
 // KafkaVersionLevel is Kafka's number for 4.1-IV1, the release whose protocol Skiff speaks.

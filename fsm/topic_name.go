@@ -17,6 +17,9 @@ const (
 	TransactionsTopic = "__transaction_state"
 )
 
+// IsInternalTopic reports whether a topic stores the state of a coordinator.
+func IsInternalTopic(name string) bool { return name == OffsetsTopic || name == TransactionsTopic }
+
 // CheckTopicName validates a topic name by Kafka's rules.
 func CheckTopicName(name string) error {
 	if name == "" || name == "." || name == ".." {

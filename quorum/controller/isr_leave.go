@@ -54,7 +54,22 @@ func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone
 	c.lost = lost
 	c.isr = without(p.ISR, gone...)
 	c.election = e.automatic(img, id.Topic)
+	c.recall = recallsConsumers(img, id.Topic, p.ISR, gone)
 	return c
+}
+
+// recallsConsumers reports whether consumers may be reading from an ISR member that is gone. A stopped follower cannot send
+// them back to the leader, and franz-go would keep dialing it for 30 minutes. A new leader epoch moves it (ADR 0129).
+//
+// Leaders redirect no consumer of an internal topic, because a new leader epoch makes its coordinator load again.
+func recallsConsumers(img *fsm.Image, topic fsm.UUID, isr, gone []int32) bool {
+	if t, ok := img.Topic(topic); !ok || fsm.IsInternalTopic(t.Name()) {
+		return false
+	}
+	return slices.ContainsFunc(isr, func(id int32) bool {
+		b, ok := img.Broker(id)
+		return ok && b.ServesAsFollower() && slices.Contains(gone, id)
+	})
 }
 
 // departure removes one broker from its partitions.
@@ -89,6 +104,7 @@ type topicRules struct {
 	election election
 	elr      bool
 	minISR   int
+	internal bool
 }
 
 func (d *departure) enter(topic fsm.UUID) {
@@ -98,7 +114,7 @@ func (d *departure) enter(topic fsm.UUID) {
 	d.topic, _ = d.img.Topic(topic)
 	d.topicID = topic.Bytes()
 	eligible := d.env.eligibility(d.img, topic)
-	rules := topicRules{election: d.env.automatic(d.img, topic), elr: eligible.elr, minISR: eligible.minISR}
+	rules := topicRules{election: d.env.automatic(d.img, topic), elr: eligible.elr, minISR: eligible.minISR, internal: fsm.IsInternalTopic(d.topic.Name())}
 	if d.alike = d.decided[rules]; d.alike == nil {
 		d.alike = map[fsm.PartitionState]*metadatav1.PartitionChange{}
 		d.decided[rules] = d.alike

@@ -41,6 +41,8 @@ type change struct {
 	election   election
 	// longestLog is the live replica with the longest log, or noLeader if the logs have not been compared.
 	longestLog int32
+	// recall raises the leader epoch even if the leader stays; see recallsConsumers.
+	recall bool
 	// mayLead reports whether a broker will be available after the decision. The image alone cannot say, because the
 	// same decision may fence or unfence brokers.
 	mayLead func(broker int32) bool
@@ -64,12 +66,12 @@ func newChange(id fsm.PartitionID, was fsm.Partition, mayLead func(int32) bool) 
 // record returns the record, or nil if nothing changes. It contains only the changed fields and no epochs. The fold
 // increments the partition epoch for every record, and the leader epoch if Leader is set (I9).
 //
-// Removing a follower from the ISR keeps the leader epoch, so clients and other followers are not interrupted. Losing
-// the leader sets Leader to -1, which raises the epoch like any election.
+// Removing a follower from the ISR keeps the leader epoch unless recall is set, so clients and other followers are not
+// interrupted. Losing the leader sets Leader to -1, which raises the epoch like any election.
 func (c *change) record() *metadatav1.PartitionChange {
 	now := c.decide()
 	rec := &metadatav1.PartitionChange{TopicId: c.id.Topic.Bytes(), PartitionId: c.id.Partition}
-	if now.Leader != c.was.Leader || c.dropsReplicas(now) {
+	if c.recall && now.Leader != noLeader || now.Leader != c.was.Leader || c.dropsReplicas(now) {
 		rec.Leader = proto.Int32(now.Leader)
 	}
 	for _, l := range []struct {
