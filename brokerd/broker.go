@@ -244,6 +244,7 @@ func (b *Broker) assemble() (err error) {
 		Replicas: b.replicas, StoredLevel: b.level.Load, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
 		Transactions: b.transactions, Verifier: b.verifier, Markers: markerWriter, TransactionsTopic: b.cfg.TransactionsTopic,
 		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits, Series: b.cfg.Series,
+		Rack: b.cfg.Rack, FollowerReads: b.cfg.FollowerReads,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})
 	if err != nil {

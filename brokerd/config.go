@@ -64,6 +64,8 @@ type Config struct {
 	// Rack is the broker's rack. It is ignored unless HasRack is set.
 	Rack    string
 	HasRack bool
+	// FollowerReads lets consumers read from a follower in their rack (KIP-392). It needs a rack.
+	FollowerReads bool
 
 	// HeartbeatInterval defaults to a sixth of the session timeout.
 	HeartbeatInterval time.Duration

@@ -130,6 +130,8 @@ var (
 	requestLatency = describe("skiff_broker_request_duration_seconds", "Histogram of the time to handle a request, waiting included, by API.", "request")
 	fetchWork      = describe("skiff_broker_fetch_work_seconds", "Histogram of the time to handle a Fetch without its wait for new records, by request: FetchConsumer or FetchFollower.", "request")
 	fetchWait      = describe("skiff_broker_fetch_wait_seconds_total", "Total time for which Fetch requests waited for new records, by request: FetchConsumer or FetchFollower.", "request")
+	consumerBytes  = describe("skiff_broker_consumer_bytes_total", "Record bytes returned to consumers, by locality: same_rack, other_rack, or unknown if client.rack or broker.rack is not set.", "locality")
+	redirects      = describe("skiff_broker_fetch_redirects_total", "Partitions for which a Fetch response sent a consumer to another broker, by to: follower or leader.", "to")
 	denials        = describe("skiff_broker_authorization_denied_total", "Operations that the ACLs denied, by resource_type. With authorizer.enforce=false they are counted but served.", "resource_type")
 	enforcing      = describe("skiff_broker_acls_enforced", "1 if this broker rejects the requests that the ACLs deny.")
 	followerLag    = describe("skiff_broker_follower_lag_records", "Records that a follower lacks in the partitions that this broker leads. A partition counts once the follower has fetched it from this leader.", "follower")
@@ -158,6 +160,14 @@ func (out sink) histogram(desc *prometheus.Desc, h kafka.Histogram, labels ...st
 		buckets[kafka.LatencyBuckets[i]] = uint64(n)
 	}
 	out <- prometheus.MustNewConstHistogram(desc, uint64(h.Requests), h.Time.Seconds(), buckets, labels...)
+}
+
+func (out sink) racks(s kafka.RackStats) {
+	out.counter(consumerBytes, float64(s.SameBytes), "same_rack")
+	out.counter(consumerBytes, float64(s.OtherBytes), "other_rack")
+	out.counter(consumerBytes, float64(s.UnknownBytes), "unknown")
+	out.counter(redirects, float64(s.ToFollower), "follower")
+	out.counter(redirects, float64(s.ToLeader), "leader")
 }
 
 func flag(on bool) float64 {
@@ -203,6 +213,7 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(s))
 	}
 	out.requests(s.Kafka)
+	out.racks(s.Kafka.Racks)
 	out.traffic(b.server.TopicTraffic())
 	for _, l := range b.cfg.Listeners {
 		out.listener(l, s.Kafka.Authentication[l.Name])

@@ -97,6 +97,9 @@ func (b *Broker) registration(ctx context.Context) (*controllerv1.RegisterReques
 	if b.cfg.HasRack {
 		req.Rack = &b.cfg.Rack
 	}
+	if b.cfg.FollowerReads {
+		req.Features = append(req.Features, &metadatav1.Feature{Name: fsm.FeatureFollowerReads, MaxLevel: 1})
+	}
 	for _, l := range b.bound {
 		req.Listeners = append(req.Listeners, l.advertised)
 	}

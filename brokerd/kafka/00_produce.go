@@ -189,7 +189,7 @@ func (p *produced) check(find finder, version int16) (code int16, message string
 		return code, ""
 	}
 	p.id, p.topic = id, find.name(id.Topic)
-	if isInternalTopic(p.topic) && (find.call.header.ClientID != adminClientID || p.topic != fsm.OffsetsTopic || p.header.IsTransactional()) {
+	if fsm.IsInternalTopic(p.topic) && (find.call.header.ClientID != adminClientID || p.topic != fsm.OffsetsTopic || p.header.IsTransactional()) {
 		return kerr.InvalidTopicException.Code, "clients may not write to internal topics"
 	}
 	return p.checkRecords(version)

@@ -31,12 +31,14 @@ import (
 //
 //   - 6 adds KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER instead.
 //   - 10 announces support for zstd (KIP-110). As in Kafka 4, older versions get such batches too.
+//   - 11 adds the consumer's rack (KIP-392). With Config.FollowerReads, the leader redirects the consumer to a follower
+//     in that rack; see closest.go.
 //   - 13 identifies topics by id (KIP-516), so a consumer gets UNKNOWN_TOPIC_ID if its topic was re-created.
 //   - 15 adds the follower's broker epoch (KIP-903). Unlike Kafka, Skiff requires it, because a stale follower could
 //     otherwise raise the high watermark (I19).
 //   - 16 adds leader hints (KIP-951).
 //
-// Not supported: sessions for consumers (KIP-227), fetching from followers (KIP-392), and version 18.
+// Not supported: sessions for consumers (KIP-227), and version 18.
 var fetchAPI = api{
 	key:        1,
 	advertised: versions(4, wire.ReplicaFetchVersion),
@@ -98,18 +100,35 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 		s.fetchInSession(ctx, session, ask, resp)
 		return resp, nil
 	}
-	if len(asked) == 0 {
-		return resp, nil
+	if len(asked) > 0 {
+		s.fetchWithoutSession(ctx, fetchClient{c.listener, req.Rack}, ask, asked, resp)
 	}
+	return resp, nil
+}
+
+// fetchClient is where a fetch comes from. rack is empty if the request has no rack.
+type fetchClient struct{ listener, rack string }
+
+// fetchWithoutSession completes the entries of resp that are listed in asked.
+func (s *Server) fetchWithoutSession(ctx context.Context, from fetchClient, ask replica.FetchRequest, asked []fetchSlot, resp *kmsg.FetchResponse) {
 	outs := make([]*kmsg.FetchResponseTopicPartition, len(asked))
 	for i := range asked {
 		outs[i] = asked[i].out
 	}
-	s.fillAll(ctx, ask, outs, req.Version)
-	if resp.Version >= fetchHintsVersion {
-		s.hintConsumers(c.listener, ask.Partitions, outs, resp)
+	consumer := ask.ReplicaID == replica.ConsumerReplicaID
+	if consumer && s.config.FollowerReads && resp.Version >= rackFetchVersion {
+		ask.AnyReplica, ask.Near = true, s.near(from.rack, from.listener)
 	}
-	return resp, nil
+	s.fillAll(ctx, ask, outs, resp.Version)
+	if consumer {
+		s.countByRack(from.rack, resp)
+	}
+	if ask.AnyReplica && from.rack != "" {
+		s.returnToLeader(ask.Partitions, outs)
+	}
+	if resp.Version >= fetchHintsVersion {
+		s.hintConsumers(from.listener, ask.Partitions, outs, resp)
+	}
 }
 
 // hintConsumers adds leader hints for the partitions that this broker does not lead. outs is parallel to partitions.
@@ -288,6 +307,10 @@ func (s *Server) fillFetched(out *kmsg.FetchResponseTopicPartition, r replica.Fe
 	if r.Diverging != nil {
 		out.DivergingEpoch.Epoch, out.DivergingEpoch.EndOffset = r.Diverging.Epoch, r.Diverging.EndOffset
 		return
+	}
+	if r.Redirect != nil {
+		out.PreferredReadReplica = *r.Redirect
+		s.counters.racks.toFollower.Add(1)
 	}
 	if len(r.Records) > 0 {
 		out.RecordBatches = r.Records

@@ -202,7 +202,7 @@ func (d *topicDescriber) byName(name string) (m kmsg.MetadataResponseTopic, crea
 		m.ErrorCode = kerr.InvalidTopicException.Code
 		return m, false
 	}
-	return m, d.autoCreate && !isInternalTopic(name)
+	return m, d.autoCreate && !fsm.IsInternalTopic(name)
 }
 
 // byID describes one topic. The entry for an unknown or denied id has no name.
@@ -230,7 +230,7 @@ func failedTopic(name *string, id fsm.UUID, err *kerr.Error) kmsg.MetadataRespon
 func (d *topicDescriber) header(name string) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
 	m.Topic = kmsg.StringPtr(name)
-	m.IsInternal = isInternalTopic(name)
+	m.IsInternal = fsm.IsInternalTopic(name)
 	m.Partitions = []kmsg.MetadataResponseTopicPartition{}
 	if d.operations {
 		m.AuthorizedOperations = int32(d.call.rights.Operations(authorizer.Topic(name)))

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
@@ -43,7 +44,7 @@ func (s *Server) deleteRecords(ctx context.Context, c *call, req *kmsg.DeleteRec
 			out.Partitions[j] = kmsg.NewDeleteRecordsResponseTopicPartition()
 			out.Partitions[j].Partition, out.Partitions[j].LowWatermark = p.Partition, -1
 			id, code := find.byName(t.Topic, p.Partition)
-			if code == 0 && isInternalTopic(t.Topic) {
+			if code == 0 && fsm.IsInternalTopic(t.Topic) {
 				code = kerr.InvalidTopicException.Code
 			}
 			if out.Partitions[j].ErrorCode = code; code == 0 {

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/txn/state"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
@@ -43,7 +44,7 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, c *call, req *kmsg.AddP
 	for _, t := range resp.Topics {
 		for i, p := range t.Partitions {
 			_, code := find.byName(t.Topic, p.Partition)
-			if isInternalTopic(t.Topic) {
+			if fsm.IsInternalTopic(t.Topic) {
 				code = kerr.TopicAuthorizationFailed.Code
 			}
 			if code != 0 {

@@ -114,7 +114,7 @@ func (d *topicDescriber) page(name string, first int32, remaining int) (topic km
 		m.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		return m, -1
 	}
-	m.IsInternal, m.AuthorizedOperations = isInternalTopic(name), int32(d.call.rights.Operations(authorizer.Topic(name)))
+	m.IsInternal, m.AuthorizedOperations = fsm.IsInternalTopic(name), int32(d.call.rights.Operations(authorizer.Topic(name)))
 	t, ok := d.img.TopicByName(name)
 	if !ok {
 		described, _ := d.byName(name)

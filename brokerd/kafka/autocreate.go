@@ -94,14 +94,14 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	}
 	a.server.awaitMetadata(ctx, resp.GetMetadataOffset())
 	for _, t := range resp.GetTopics() {
-		if isInternalTopic(t.GetName()) {
+		if fsm.IsInternalTopic(t.GetName()) {
 			a.mu.Lock()
 			a.refusals[t.GetName()] = t.GetError()
 			a.mu.Unlock()
 		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
 			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", refusalText(t.GetName(), e))
-			if isInternalTopic(t.GetName()) {
+			if fsm.IsInternalTopic(t.GetName()) {
 				sleep.For(ctx, refusalPause)
 			}
 		}

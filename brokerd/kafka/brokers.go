@@ -44,11 +44,6 @@ func rackOf(b *fsm.Broker) *string {
 	return &rack
 }
 
-// isInternalTopic reports whether a topic is internal, like __consumer_offsets.
-func isInternalTopic(name string) bool {
-	return name == fsm.OffsetsTopic || name == fsm.TransactionsTopic
-}
-
 // notNil replaces a nil list with an empty one, because nil would be encoded as null.
 func notNil[T any](list []T) []T {
 	if list == nil {

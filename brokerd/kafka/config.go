@@ -23,6 +23,9 @@ import (
 type Config struct {
 	// NodeID is the broker id of this broker.
 	NodeID int32
+	// Rack is this broker's rack, or "". FollowerReads lets consumers read from a follower in their rack (KIP-392).
+	Rack          string
+	FollowerReads bool
 	// ClusterID returns the id of the cluster, or "" if this broker has never reached a quorum.
 	ClusterID func() string
 	// BrokerEpoch returns the epoch of this broker's registration, -1 before it is registered.

@@ -27,6 +27,8 @@ type Stats struct {
 	InFlightBytes int64
 	// Traffic is the total over all topics.
 	Traffic Traffic
+	// Racks splits Traffic.BytesOut by the consumer's rack.
+	Racks RackStats
 	// Authentication has an entry for each listener with TLS or SASL.
 	Authentication map[string]AuthenticationStats
 	// APIs is sorted by API key.
@@ -70,6 +72,7 @@ type counters struct {
 	refused, broken                  atomic.Int64
 	throttled, throttleNanoseconds   atomic.Int64
 	traffic                          trafficCounters
+	racks                            rackCounters
 	consumerFetches, followerFetches fetchCounters
 	// apis is parallel to Server.apis.
 	apis []apiCounters
@@ -153,6 +156,7 @@ func (s *Server) Stats() Stats {
 		Throttled:          s.counters.throttled.Load(),
 		ThrottleTime:       time.Duration(s.counters.throttleNanoseconds.Load()),
 		Traffic:            s.counters.traffic.sum(),
+		Racks:              s.counters.racks.stats(),
 		Authentication:     s.authenticationStats(),
 		Panics:             s.panics.Count(),
 		InFlightBytes:      s.lanes.inUse(),

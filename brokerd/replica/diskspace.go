@@ -47,6 +47,8 @@ const (
 	// fetchBytesPaused also asks it to send no records. The fetch still reports the follower's position, and returns
 	// the high watermark and the log start offset, which the follower needs to delete records.
 	fetchBytesPaused = 0
+	// fetchBytesDamaged is not about space. It asks the leader to redirect no consumer to a log with a corrupt batch.
+	fetchBytesDamaged = fetchPartitionBytesMax - 2
 )
 
 // space is an estimate of the free space in a log directory. Reading it never waits for the disk.
@@ -196,7 +198,7 @@ func (p *Partition) fetchBytes() int {
 		return fetchPartitionBytesMax
 	}
 	s := &p.dir.space
-	urgent := p.topic == fsm.OffsetsTopic || p.topic == fsm.TransactionsTopic // a full disk must not stop the coordinators
+	urgent := fsm.IsInternalTopic(p.topic) // a full disk must not stop the coordinators
 	if s.exhausted() || !urgent && (s.rejected.Load() || s.free.Load() < s.reserve()/2) {
 		return fetchBytesPaused
 	}

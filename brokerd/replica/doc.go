@@ -16,6 +16,8 @@
 //
 // In a durable partition, each replica counts only with the records that it has flushed (flush.go, committer.go).
 //
+// Consumers read from the leader, or from an in-sync follower in their rack (closest.go).
+//
 // No request calls the controller. ISR changes are proposed in the background (isr_proposer.go), so partitions keep
 // working while the quorum is unavailable.
 //
@@ -41,4 +43,5 @@
 //	I17  No record below the high watermark changes as long as one ISR member keeps its data. In a durable
 //	     partition, every ISR member has those records on disk.
 //	I22  No data is deleted because of metadata that is invalid or unconfirmed.
+//	I32  A follower shows consumers only what its leader has confirmed to be readable.
 package replica

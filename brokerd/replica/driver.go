@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
@@ -113,6 +114,14 @@ func (d *PartitionDriver) ReadCommitted(f FetchPartition) FetchResult {
 	return res
 }
 
+// ReadFollower is one pass of a consumer's Manager.Fetch with AnyReplica over this partition.
+func (d *PartitionDriver) ReadFollower(f FetchPartition, committed bool) FetchResult {
+	caller := reader{replicaID: ConsumerReplicaID, committed: committed, anyReplica: true}
+	caller.silenceMax = silenceMax(d.p.newView(topicconfig.Settings{}).lag, 0)
+	res, _ := d.p.read(f, caller, readLimit{bytes: f.MaxBytes, atLeastOne: true})
+	return res
+}
+
 // ListOffset is Manager.ListOffset for this partition.
 func (d *PartitionDriver) ListOffset(q ListOffsetQuery) (ListOffsetResult, error) {
 	return d.p.listOffset(q)
@@ -128,10 +137,13 @@ func (d *PartitionDriver) Position(leaderEpoch int32) (FetchPartition, error) {
 // truncated below the high watermark.
 func (d *PartitionDriver) ApplyFetchResult(leaderEpoch int32, res FetchResult) (cutBelowHigh bool, err error) {
 	c := fetchedData{leaderEpoch: leaderEpoch, records: res.Records, high: res.HighWatermark, logStart: res.LogStartOffset, diverging: res.Diverging}
+	c.stable, c.responded = res.LastStableOffset, new(atomic.Pointer[time.Time])
+	c.responded.Store(new(d.p.newView(topicconfig.Settings{}).now))
 	switch {
 	case errors.Is(res.Err, ErrOffsetOutOfRange) && res.LogStartOffset >= 0:
 		c.outOfRange = true
 	case res.Err != nil:
+		d.p.refusedByLeader(leaderEpoch)
 		return false, res.Err
 	}
 	t, err := d.p.applyFetch(c)

@@ -7,8 +7,8 @@ import "errors"
 var (
 	// ErrUnknownPartition is returned when this broker holds no replica of the partition.
 	ErrUnknownPartition = errors.New("this broker holds no replica of the partition")
-	// ErrNotLeaderOrFollower is returned when this broker is not the leader, or is isolated. If AwaitReplicated returns
-	// it, the outcome is unknown: the next leader may or may not have the records.
+	// ErrNotLeaderOrFollower is returned when this broker is not the leader, is isolated, or cannot serve a consumer as a
+	// follower. If AwaitReplicated returns it, the outcome is unknown: the next leader may or may not have the records.
 	ErrNotLeaderOrFollower = errors.New("this broker is not the leader of the partition")
 	// ErrFencedLeaderEpoch is returned when the request's leader epoch is older than ours.
 	ErrFencedLeaderEpoch = errors.New("the request's leader epoch is older than the broker's")

@@ -27,8 +27,8 @@ func (heapBuffers) Get(_, most int) []byte             { return make([]byte, mos
 func (heapBuffers) Reserve(context.Context, int) error { return nil }
 func (heapBuffers) Release()                           {}
 
-// Fetch reads partitions that this broker leads, and waits up to MaxWait for MinBytes. It returns early if a partition has
-// an error, if the follower's log diverges or starts below the leader's, or if memory is too short for more records.
+// Fetch reads partitions, and waits up to MaxWait for MinBytes. It returns early if a partition has an error or a
+// redirect, if the follower's log diverges or starts below the leader's, or if memory is too short for more records.
 //
 // A follower's fetch also reports its log end offset. It may advance the high watermark and add the follower to the ISR.
 func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
@@ -109,7 +109,10 @@ func (w *waiter) await(ctx context.Context, idle *time.Duration) {
 // readAll reads every partition once. first is true for the first pass of a request.
 func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first && m.knowsBrokerEpoch(req)}
-	caller.committed = req.ReadCommitted && !caller.isFollower()
+	if !caller.isFollower() {
+		caller.committed, caller.anyReplica, caller.near = req.ReadCommitted, req.AnyReplica, req.Near
+		caller.silenceMax = silenceMax(m.cfg.LagMax, m.cfg.FetchWaitMax)
+	}
 	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
 	total, refused, short := 0, 0, false
 	limit := readLimit{bytes: req.MaxBytes, atLeastOne: true, buffer: func(least, most int) []byte {
@@ -131,7 +134,8 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 			// Later partitions get nothing. Their small batches might fit every time and starve this partition.
 			limit = readLimit{}
 		}
-		pass.complete = pass.complete || res.Err != nil || res.Diverging != nil || caller.isFollower() && f.LogStartOffset < res.LogStartOffset
+		pass.complete = pass.complete || res.Err != nil || res.Diverging != nil || res.Redirect != nil ||
+			caller.isFollower() && f.LogStartOffset < res.LogStartOffset
 		pass.results = append(pass.results, res)
 	}
 	if total == 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -59,6 +60,8 @@ type fetcher struct {
 	wake chan struct{}
 	// status is what the health report says about this fetcher.
 	status fetchStatus
+	// responded is when the leader last responded. The partitions read it; see confirmation.
+	responded atomic.Pointer[time.Time]
 
 	mu sync.Mutex
 	// mu guards the following.

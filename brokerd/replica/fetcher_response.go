@@ -17,7 +17,9 @@ func (f *fetcher) handleResponse(resp *kmsg.FetchResponse) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
-	f.status.responded(time.Now())
+	now := time.Now()
+	f.status.responded(now)
+	f.responded.Store(&now)
 	s := &f.session
 	s.id, s.epoch = resp.SessionID, wire.NextSessionEpoch(s.epoch)
 	for i := range resp.Topics {
@@ -45,7 +47,10 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	c, err := parseFetchedPartition(item, q)
 	var t truncation
 	if err == nil {
+		c.stable, c.responded = q.LastStableOffset, &f.responded
 		t, err = item.p.applyFetch(c)
+	} else {
+		item.p.refusedByLeader(item.leaderEpoch)
 	}
 	switch {
 	case errors.Is(err, errNotFollowing):

@@ -182,11 +182,11 @@ func (m *Manager) FailedReplicas() map[fsm.PartitionID]error {
 	defer m.mu.RUnlock()
 	failed := maps.Clone(m.unopened)
 	for id, p := range m.partitions {
-		switch err, d := p.failure.Load(), p.damage.Load(); {
+		switch err, d := p.failure.Load(), p.damaged(); {
 		case m.closed || p.offline():
 		case err != nil:
 			failed[id] = *err
-		case d != nil && d.offset >= p.log.StartOffset():
+		case d != nil:
 			failed[id] = fmt.Errorf("%s is damaged at or after offset %d: %w", p.dir.strays.PartitionDir(id), d.offset, d.err)
 		}
 	}

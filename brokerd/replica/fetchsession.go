@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -45,6 +46,9 @@ type FetchSession struct {
 	// responded is when the last fetch ended, or the session was opened. The next fetch proves that the follower was
 	// still there at that time. Its arrival time proves nothing: it may have waited while this process was paused.
 	responded time.Time
+	// servesConsumers is true if consumers may read from the follower. They wait for its high watermark, so a new one ends
+	// a waiting fetch.
+	servesConsumers atomic.Bool
 
 	// mu guards notified and sessionEntry.notified. It is acquired while Partition.mu is held.
 	mu       sync.Mutex
@@ -58,8 +62,9 @@ type sessionEntry struct {
 	position FetchPartition
 	// watched is the partition that notifies this entry, or nil.
 	watched *Partition
-	// sentHigh is the high watermark in the last response, or -1.
-	sentHigh int64
+	// sentHigh and sentStable are the high watermark and the last stable offset in the last response. sentHigh is -1 if
+	// the follower needs them again.
+	sentHigh, sentStable int64
 	// active and notified record whether the entry is in the session's lists of those names.
 	active, notified bool
 	removed          bool
@@ -112,6 +117,8 @@ func (s *FetchSession) Fetch(ctx context.Context, req FetchRequest) []FetchResul
 	for _, f := range req.Partitions {
 		s.update(f)
 	}
+	b, registered := s.m.image.Load().Broker(s.follower)
+	s.servesConsumers.Store(registered && b.ServesAsFollower())
 	s.m.contacts.heard(s.follower, s.responded)
 	s.maybeSweep(time.Now())
 	results := s.read(req, true).repeat(ctx, req, s.waiter, func() readPass { return s.read(req, false) })
@@ -127,8 +134,10 @@ func (s *FetchSession) update(f FetchPartition) {
 		e = &sessionEntry{session: s}
 		s.entries[f.ID] = e
 	}
-	// A follower that has truncated or changed its leader epoch needs the high watermark again.
-	e.position, e.sentHigh = f, -1
+	if !ok || f.Offset <= e.position.Offset || f.CurrentLeaderEpoch != e.position.CurrentLeaderEpoch {
+		e.sentHigh = -1 // the follower has truncated, or changed its leader epoch
+	}
+	e.position = f
 	s.watchIfOpen(e)
 	s.activate(e)
 }
@@ -188,7 +197,9 @@ func (s *FetchSession) read(req FetchRequest, first bool) readPass {
 			s.watchIfOpen(e)
 			e.notify(true)
 		}
-		if e.active = !res.inSync || res.HighWatermark != e.sentHigh; e.active {
+		moved := res.HighWatermark != e.sentHigh || res.LastStableOffset != e.sentStable
+		pass.complete = pass.complete || moved && res.inSync && s.servesConsumers.Load()
+		if e.active = !res.inSync || moved; e.active {
 			s.active[n], pass.results[n] = e, *res
 			n++
 		}
@@ -204,7 +215,7 @@ func (s *FetchSession) recordResponse(results []FetchResult) {
 	waiting := s.active[:0]
 	for i, e := range s.active {
 		res := &results[i]
-		e.sentHigh = res.HighWatermark
+		e.sentHigh, e.sentStable = res.HighWatermark, res.LastStableOffset
 		switch {
 		case res.Err != nil:
 			s.Forget(res.ID)
@@ -239,8 +250,8 @@ func (e *sessionEntry) watch(p *Partition) {
 	}
 }
 
-// notify marks the partition as changed. If urgent is true, it also wakes a waiting fetch. A new high watermark is not
-// urgent: it travels with the next response.
+// notify marks the partition as changed. If urgent is true, it also wakes a waiting fetch. A new high watermark is
+// urgent only for a follower that serves consumers. Otherwise it travels with the next response.
 func (e *sessionEntry) notify(urgent bool) {
 	s := e.session
 	s.mu.Lock()

@@ -3,6 +3,8 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -26,6 +28,9 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	f := FetchPartition{
 		ID: p.id, Offset: p.log.EndOffset(), LogStartOffset: p.log.StartOffset(),
 		CurrentLeaderEpoch: leaderEpoch, LastFetchedEpoch: lastRecordEpoch(p.log), MaxBytes: p.fetchBytes(),
+	}
+	if f.MaxBytes == fetchPartitionBytesMax && p.damaged() != nil {
+		f.MaxBytes = fetchBytesDamaged
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,6 +77,9 @@ type fetchedData struct {
 	high, logStart int64 // -1 if the response does not include them
 	diverging      *EpochEnd
 	outOfRange     bool
+	// stable and responded are those of confirmation.
+	stable    int64
+	responded *atomic.Pointer[time.Time]
 }
 
 // applyFetch truncates the log or appends records, as the response demands (I14). It holds roleLock, so that a late
@@ -90,8 +98,13 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 	t.kept = kept
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if errors.Is(err, ErrStorage) {
+	switch {
+	case errors.Is(err, ErrStorage):
 		p.fail(err)
+	case c.diverging != nil || c.outOfRange:
+		p.confirm(confirmation{})
+	case err == nil || errors.Is(err, ErrNoSpace):
+		p.confirm(confirmation{high: c.high, stable: c.stable, responded: c.responded})
 	}
 	p.scheduleFlush()
 	return t, err

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -110,6 +111,8 @@ func (r registration) committed() committed {
 	return committed{replicas: r.Replicas, isr: r.ISR, directories: r.Directories, partitionEpoch: r.PartitionEpoch}
 }
 
+func (r registration) inISR() bool { return slices.Contains(r.ISR, r.self) }
+
 // uncleanEpoch returns the leader epoch of the latest unclean election, or 0. Below level 3 the metadata shows such an
 // election only until a follower has joined the ISR.
 func (r registration) uncleanEpoch() int32 {
@@ -195,7 +198,7 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 	}
 	p.failed = nil
 	p.failure.Store(nil)
-	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high, uncleanEpoch: r.uncleanEpoch()}
+	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high, inISR: r.inISR(), uncleanEpoch: r.uncleanEpoch()}
 	p.scheduleFlush()
 	p.waiters.wakeAll()
 	return true, nil
@@ -249,6 +252,10 @@ func (p *Partition) updateRegistration(r registration) {
 	newer := r.PartitionEpoch > p.partitionEpoch
 	p.partitionEpoch = r.PartitionEpoch
 	p.setFlushRules(r)
+	if p.follower != nil && p.follower.inISR != r.inISR() {
+		p.follower.inISR = r.inISR()
+		p.waiters.wakeAll()
+	}
 	if p.leader == nil {
 		return
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 )
@@ -16,6 +17,10 @@ type reader struct {
 	firstPass bool
 	// committed is true for a consumer with read_committed.
 	committed bool
+	// anyReplica and near are those of FetchRequest, and silenceMax limits both.
+	anyReplica bool
+	near       func(broker int32) bool
+	silenceMax time.Duration
 }
 
 func (r reader) isFollower() bool { return r.replicaID != ConsumerReplicaID }
@@ -30,12 +35,12 @@ type readLimit struct {
 	buffer func(least, most int) []byte
 }
 
-// read reads one partition as its leader. It returns a proposal if the caller is a follower that may now join the ISR.
+// read reads one partition. It returns a proposal if the caller is a follower that may now join the ISR.
 // The disk read runs without mu, between beginRead and endRead, so a slow read does not block producers.
 func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
 	res := FetchResult{ID: f.ID, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
 	proposal, upTo, err := p.beginRead(f, caller, &res)
-	if err != nil || res.Diverging != nil || limit.bytes <= 0 && !limit.atLeastOne || f.Offset >= upTo {
+	if err != nil || res.Diverging != nil || res.Redirect != nil || limit.bytes <= 0 && !limit.atLeastOne || f.Offset >= upTo {
 		res.Err = err
 		return res, proposal
 	}
@@ -63,6 +68,10 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	res.LeaderID, res.LeaderEpoch = p.leaderID, p.leaderEpoch
+	if p.follower != nil && caller.anyReplica {
+		upTo, err = p.beginFollowerRead(f, caller, res)
+		return nil, upTo, err
+	}
 	check := p.checkLeader
 	if caller.isFollower() {
 		check = p.checkRole // an isolated leader still lets followers catch up
@@ -79,6 +88,9 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	}
 	if start := p.log.StartOffset(); f.Offset < start || f.Offset > end {
 		return nil, 0, fmt.Errorf("%s: requested offset %d, valid range is %d to %d: %w", p.name(), f.Offset, start, end, ErrOffsetOutOfRange)
+	}
+	if p.maybeRedirect(f, caller, res) {
+		return nil, 0, nil
 	}
 	if caller.committed {
 		return nil, res.LastStableOffset, nil
@@ -135,6 +147,7 @@ func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrPr
 	v := p.view()
 	fetch := followerFetch{broker: caller.replicaID, brokerEpoch: caller.replicaEpoch, offset: f.Offset, logStart: f.LogStartOffset}
 	fetch.full = f.MaxBytes == fetchBytesLow || f.MaxBytes == fetchBytesPaused
+	fetch.damaged = f.MaxBytes == fetchBytesDamaged
 	started := p.leader.startOf(caller.replicaID)
 	if err := p.leader.recordFetch(fetch, v); err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name(), err)
@@ -150,15 +163,17 @@ func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrPr
 	return &proposal, nil
 }
 
-// endRead checks that the leader epoch did not change during the read. Otherwise the log may have been truncated and
-// rewritten, and the records must be discarded.
+// endRead checks that the leader epoch did not change during the read, and that a follower's log is still confirmed.
+// Otherwise the log may have been truncated and rewritten, and the records must be discarded.
 func (p *Partition) endRead(err error, offset int64, leaderEpoch int32) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	outOfRange := errors.Is(err, partlog.ErrOffsetOutOfRange)
+	following := p.follower != nil && p.follower.confirmed.responded != nil && !outOfRange
 	switch {
-	case p.leader == nil || p.leaderEpoch != leaderEpoch:
-		return fmt.Errorf("%s: no longer leader in epoch %d: %w", p.name(), leaderEpoch, ErrNotLeaderOrFollower)
-	case errors.Is(err, partlog.ErrOffsetOutOfRange):
+	case p.leader == nil && !following || p.leaderEpoch != leaderEpoch:
+		return fmt.Errorf("%s: no longer served here in leader epoch %d: %w", p.name(), leaderEpoch, ErrNotLeaderOrFollower)
+	case outOfRange:
 		return fmt.Errorf("%s: %w: %w", p.name(), ErrOffsetOutOfRange, err)
 	case err != nil:
 		return p.readFailed(offset, fmt.Errorf("read %s: %w: %w", p.name(), ErrStorage, err))
@@ -170,6 +185,14 @@ func (p *Partition) endRead(err error, offset int64, leaderEpoch int32) error {
 type damage struct {
 	offset int64
 	err    error
+}
+
+// damaged returns the latest damage that is still in the log, or nil.
+func (p *Partition) damaged() *damage {
+	if d := p.damage.Load(); d != nil && d.offset >= p.log.StartOffset() {
+		return d
+	}
+	return nil
 }
 
 // readFailed takes the directory offline, unless the cause is a closed log, a corrupt batch or a lack of file

@@ -70,6 +70,10 @@ type FetchRequest struct {
 	MinBytes, MaxBytes int
 	// ReadCommitted makes a consumer read up to the last stable offset, and fills FetchResult.Aborted.
 	ReadCommitted bool
+	// AnyReplica lets an in-sync follower serve a consumer (KIP-392).
+	AnyReplica bool
+	// Near, if not nil, reports whether a broker is closer to the consumer than this one. It must not block.
+	Near func(broker int32) bool
 	// Partitions are read in this order until MaxBytes is reached.
 	Partitions []FetchPartition
 	// Buffers supplies the memory for the records. If it is nil, Fetch allocates.
@@ -109,6 +113,8 @@ type FetchResult struct {
 	Aborted []partlog.AbortedTxn
 	// Diverging is set if the caller's log diverges from the leader's. Records is then empty.
 	Diverging *EpochEnd
+	// Redirect is set if the consumer should read from this follower instead. Records is then empty.
+	Redirect *int32
 	// LeaderID and LeaderEpoch identify the current leader, or are -1 if unknown.
 	LeaderID, LeaderEpoch int32
 	// inSync is true if the caller is in the ISR and the leader has recorded that its log is up to date.

@@ -34,6 +34,7 @@ type progress struct {
 	fetched     time.Time // time of the last fetch
 	leaderEnd   int64     // the leader's log end offset at the last fetch
 	full        bool      // whether the follower's disk was full at the last fetch
+	damaged     bool      // whether the follower's log had a corrupt batch at the last fetch
 }
 
 // recordFetch updates the progress, like Kafka's Replica.updateFetchStateOrThrow.
@@ -49,7 +50,7 @@ func (p *progress) recordFetch(f followerFetch, leaderEnd int64, now time.Time) 
 		p.caughtUp = later(p.caughtUp, p.fetched)
 	}
 	p.end, p.start, p.brokerEpoch = f.offset, f.logStart, f.brokerEpoch
-	p.fetched, p.leaderEnd, p.full = now, leaderEnd, f.full
+	p.fetched, p.leaderEnd, p.full, p.damaged = now, leaderEnd, f.full, f.damaged
 }
 
 // withinLag reports whether the follower is caught up now, or was within replica.lag.time.max.ms.
@@ -141,6 +142,7 @@ type followerFetch struct {
 	offset      int64 // the follower's log end offset
 	logStart    int64
 	full        bool // the follower's disk has reached its reserve
+	damaged     bool // a read has found a corrupt batch in the follower's log
 }
 
 // recordFetch records a follower's position. It rejects brokers that are not replicas, and outdated broker epochs
@@ -237,6 +239,9 @@ type follower struct {
 	// high is the leader's high watermark, limited to the local log end offset. Only truncation lowers it (I12, I17).
 	// It becomes the initial high watermark if this replica is elected.
 	high int64
+	// inISR and confirmed decide whether consumers may read here, and how far; see closest.go.
+	inISR     bool
+	confirmed confirmation
 	// uncleanEpoch is the leader epoch of the partition's latest unclean election, or 0.
 	uncleanEpoch int32
 	// tailCopy is the latest copy of a large tail in this leader epoch, or nil.

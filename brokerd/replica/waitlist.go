@@ -23,7 +23,7 @@ func (w *waiter) signal() {
 type event uint8
 
 const (
-	highWatermarkMoved event = iota // wakes consumers and producers with acks=all
+	highWatermarkMoved event = iota // wakes consumers, followers that serve them, and producers with acks=all
 	logChanged                      // the log start or end offset moved; wakes followers
 	followersChanged                // a follower's start offset or status changed; wakes DeleteRecords
 	logFlushed                      // the flushed offset or the flush rules changed; wakes producers and fetchers
@@ -53,7 +53,7 @@ func (l *waitList) remove(w *waiter) { delete(l.waiting, w) }
 // wake signals the waiters that wait for ev.
 func (l *waitList) wake(ev event) {
 	for _, e := range l.sessions {
-		e.notify(ev == logChanged)
+		e.notify(ev == logChanged || ev == highWatermarkMoved && e.session.servesConsumers.Load())
 	}
 	for w, want := range l.waiting {
 		if want == ev {

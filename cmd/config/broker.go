@@ -39,6 +39,8 @@ type Broker struct {
 	// Rack is valid only if HasRack is set.
 	Rack    string
 	HasRack bool
+	// FollowerReads lets consumers read from a follower in their rack. It implies HasRack.
+	FollowerReads bool
 	// AutoCreateTopics lets Metadata requests create missing topics.
 	AutoCreateTopics bool
 	// HeartbeatInterval is the time between heartbeats to the controller.
@@ -166,10 +168,31 @@ func (v *Values) broker() (*Broker, error) {
 	if b.Limits, err = v.limits(b.Listeners); err != nil {
 		return nil, err
 	}
+	if err := b.readSelector(v); err != nil {
+		return nil, err
+	}
 	if err := b.checkTimeouts(v); err != nil {
 		return nil, err
 	}
 	return b, nil
+}
+
+// rackAwareSelector is the class whose rules Skiff implements (KIP-392).
+const rackAwareSelector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+
+// readSelector reads replica.selector.class.
+func (b *Broker) readSelector(v *Values) error {
+	const key = "replica.selector.class"
+	switch class := v.text(key); {
+	case class == "":
+	case class != rackAwareSelector:
+		return v.problem(key, "write "+key+"="+rackAwareSelector, "Skiff cannot load Java classes, and implements only the RackAwareReplicaSelector")
+	case !b.HasRack:
+		b.Warnings = append(b.Warnings, key+" has no effect, because broker.rack is empty")
+	default:
+		b.FollowerReads = true
+	}
+	return nil
 }
 
 // checkTimeouts rejects timeouts that contradict each other.

@@ -123,6 +123,7 @@ var keys = []Key{
 	{Name: "log.dir.failure.timeout.ms", Default: "30000", kind: integer(1, maxInt64), roles: RoleBroker, Doc: "The broker shuts down if it cannot report a failed log directory to the controller within this time."},
 	{Name: "metadata.log.dir", kind: someText, roles: roleBoth, Doc: "Directory of the metadata log. Default: the first entry of log.dirs."},
 	{Name: "broker.rack", kind: anyText, roles: RoleBroker, Doc: "Rack of this broker. The replicas of a partition are spread over different racks."},
+	{Name: "replica.selector.class", kind: anyText, roles: RoleBroker, Doc: "Set to " + rackAwareSelector + " to let consumers with client.rack read from an in-sync replica in their rack (KIP-392). It needs broker.rack. If empty, consumers read from the leader."},
 	{Name: "num.partitions", Default: "1", kind: integer(1, 10_000), roles: roleBoth, Doc: "Default number of partitions of a new topic. A value on a broker applies only to the topics that it creates automatically."},
 	{Name: "default.replication.factor", Default: "1", kind: integer(1, math.MaxInt16), roles: roleBoth, Doc: "Default replication factor of a new topic. A value on a broker applies only to the topics that it creates automatically."},
 	{Name: "min.insync.replicas", Default: "1", kind: integer(1, maxInt32), roles: roleBoth, Doc: "Minimum number of in-sync replicas for a write with acks=all. Topics can override it."},

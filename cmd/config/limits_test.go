@@ -47,6 +47,21 @@ func TestTimeoutsThatContradictEachOtherAreRefused(t *testing.T) {
 	}
 }
 
+func TestReplicaSelectorNeedsKafkasClassAndARack(t *testing.T) {
+	selector, rack := flagged("replica.selector.class", rackAwareSelector), flagged("broker.rack", "a")
+	if b, err := LoadBroker(brokerFlags(selector, rack)); err != nil || !b.FollowerReads || len(b.Warnings) > 0 {
+		t.Errorf("with a rack: %+v, %v", b, err)
+	}
+	if b, err := LoadBroker(brokerFlags(rack)); err != nil || b.FollowerReads {
+		t.Errorf("without the selector: %+v, %v", b, err)
+	}
+	if b, err := LoadBroker(brokerFlags(selector)); err != nil || b.FollowerReads || len(b.Warnings) != 1 {
+		t.Errorf("without a rack: %+v, %v", b, err)
+	}
+	_, err := LoadBroker(brokerFlags(flagged(selector.Key, "com.example.Selector"), rack))
+	refused(t, err, exit.CodeUsage, "com.example.Selector", "Java classes")
+}
+
 // The largest value is how Kafka's users keep committed offsets forever.
 func TestLongRetentionsDoNotOverflow(t *testing.T) {
 	b, err := LoadBroker(brokerFlags(flagged("offsets.retention.minutes", "2147483647"), flagged("producer.id.expiration.ms", "2147483647")))

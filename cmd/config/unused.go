@@ -55,7 +55,7 @@ var unusedKeys = []string{
 	"producer.id.expiration.check.interval.ms", "producer.purgatory.purge.interval.requests", "queued.max.requests",
 	"quota.consumer.default", "quota.producer.default",
 	"replica.fetch.backoff.ms", "replica.fetch.max.bytes", "replica.fetch.min.bytes", "replica.fetch.response.max.bytes",
-	"replica.high.watermark.checkpoint.interval.ms", "replica.selector.class", "replica.socket.receive.buffer.bytes",
+	"replica.high.watermark.checkpoint.interval.ms", "replica.socket.receive.buffer.bytes",
 	"replica.socket.timeout.ms", "replication.quota.window.num", "replication.quota.window.size.seconds",
 	"request.timeout.ms", "reserved.broker.max.id", "server.max.startup.time.ms",
 	"sasl.client.callback.handler.class", "sasl.mechanism", "sasl.mechanism.controller.protocol", "sasl.oauthbearer.header.urlencode",
