@@ -263,6 +263,9 @@ func (b *broker) register() {
 		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: b.name, Port: 9092}},
 		Features:    supported(),
 	}
+	if b.s.announcesFollowerReads() {
+		req.Features = append(req.Features, &metadatav1.Feature{Name: fsm.FeatureFollowerReads, MaxLevel: 1})
+	}
 	if b.s.opt.ELR {
 		req.MinInsyncReplicas = b.static.MinInSyncReplicas()
 	}

@@ -243,6 +243,7 @@ func (c *consumer) read() bool {
 	offset := c.offset[id]
 	s.net.call(&c.proc, &leader.proc, 2*time.Second, func(answer func(func())) {
 		records, next, err := leader.consume(id, offset)
+		s.readFollowers(id, offset, false)
 		answer(func() {
 			if err == nil {
 				s.check.consumed(id, records)

@@ -293,6 +293,7 @@ func (s *Sim) readCommitted(c *client, next map[fsm.PartitionID]int64) {
 			if s.rnd.IntN(4) == 0 {
 				next[id] = max(0, next[id]-s.rnd.Int64N(30))
 			}
+			s.readFollowers(id, next[id], true)
 			next[id] = b.replicas[id].readCommitted(next[id])
 		}
 		s.readCommitted(c, next)

@@ -37,6 +37,8 @@ const (
 	AckEarly Plant = "ack-before-replication"
 	// ForgetEpochs lets followers omit their last leader epoch from a fetch, so diverged logs are not detected.
 	ForgetEpochs Plant = "no-truncation"
+	// FollowerReadsAhead lets consumers read a follower's log up to its end.
+	FollowerReadsAhead Plant = "follower-shows-uncommitted"
 	// Unclean lets any replica lead when no ISR member can.
 	Unclean Plant = "unclean-election"
 	// NeverExpire multiplies the session timeout by ten.
@@ -75,7 +77,7 @@ const (
 var Plants = []Plant{
 	SkipClaim, SkipFirst, SkipLineage, SkipEpoch, StaleClaim, HighTooEarly, WidenAlone, ShrinkAlone, AnswerEarly, AckEarly,
 	ForgetEpochs, Unclean, NeverExpire, EndMovesEarly, ForgetMoves, KeepRemoved, TuneWrong, SkipConfigs, IgnoreMinISR, StaleRefusals,
-	HideOutages, StayInFailed, LoseAnother, MisplaceReplicas,
+	HideOutages, StayInFailed, LoseAnother, MisplaceReplicas, FollowerReadsAhead,
 }
 
 // fold calls fsm.Apply with the planted bug.

@@ -159,6 +159,7 @@ type Stats struct {
 	entries, faults                      int
 	directories, twins                   int
 	produced, acked, consumed            int
+	followerReads                        int
 	historiesChecked, undecided, excused int
 	truncations, probes                  int
 	deletions, wiped, recoveries         int

@@ -78,6 +78,9 @@ func TestSeedsHold(t *testing.T) {
 		if v := s.Run(); v != nil {
 			report(t, s, v)
 		}
+		if seed == 0 && s.stats.followerReads == 0 {
+			t.Error("no follower served a consumer")
+		}
 	}
 }
 

@@ -47,6 +47,8 @@ type Report struct {
 	Acknowledged int    `json:"acknowledged"`
 	Read         int    `json:"read"`
 	Consumed     []int  `json:"consumed"`
+	// SameRackBytes were read in the consumers' own racks, since the last start of each broker.
+	SameRackBytes float64 `json:"same_rack_bytes"`
 	// TopicOps counts topic creations and deletions by outcome. Sightings counts the nodes' status responses.
 	TopicOps  map[records.Outcome]int `json:"topic_ops"`
 	Sightings int                     `json:"sightings"`

@@ -144,6 +144,9 @@ func (r *run) startCluster() {
 	if o.Transactions {
 		cluster.Set = slices.Concat(transactionSettings, o.Set)
 	}
+	if o.script == nil { // scripts keep the default, in which consumers read from the leader
+		cluster.Racks, cluster.Set = racks, append([]string{harness.RackAwareSelector}, cluster.Set...)
+	}
 	if o.PreviousLevelFor > 0 {
 		cluster.Level = previousLevel
 	}
@@ -318,6 +321,9 @@ func (r *run) check(ctx context.Context) {
 	watched, sightings := r.watch.violations()
 	r.report.found(watched...)
 	r.report.count(r, acked, read, sightings)
+	if r.report.OK() { // otherwise a broker may be down
+		r.report.SameRackBytes, _ = r.cluster.ConsumerBytes()
+	}
 }
 
 // stalled records err as a Stalled violation.

@@ -65,7 +65,7 @@ func (r *run) startTransactions() *transactional {
 	}
 	w, err := transactions.Start(ctx, transactions.Options{
 		Name: "txn", Seed: o.Seed, Seeds: r.cluster.BootstrapServers(), Proxy: proxy, Replicas: replicas, Durable: o.Durable,
-		Versions: []transactions.Version{transactions.TV1, transactions.TV2}, Pause: transactionPause, Dial: dial,
+		Versions: []transactions.Version{transactions.TV1, transactions.TV2}, Pause: transactionPause, Dial: dial, Racks: racks,
 	})
 	r.must(err)
 	r.t.Cleanup(w.Close)

@@ -19,6 +19,9 @@ const (
 	valueBytes = 64
 )
 
+// racks are assigned to the brokers round-robin. Every consumer reads from the replica in its own (KIP-392).
+var racks = []string{"a", "b", "c"}
+
 // codecs are assigned to the producers round-robin.
 var codecs = []kgo.CompressionCodec{kgo.NoCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(), kgo.SnappyCompression()}
 
@@ -47,8 +50,8 @@ func newWorkload(seeds []string, topic string, partitions, perSecond int, login 
 		}
 		w.producers = append(w.producers, p)
 	}
-	for range consumers {
-		tail, err := records.NewTail(seeds, topic, login...)
+	for i := range consumers {
+		tail, err := records.NewTail(seeds, topic, append([]kgo.Opt{kgo.Rack(racks[i])}, login...)...)
 		if err != nil {
 			return nil, err
 		}

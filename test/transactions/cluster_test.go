@@ -48,6 +48,7 @@ func newVirtual(t *testing.T, seed uint64, oneIn int, session time.Duration) *vi
 	v.Cluster = brokerdtest.NewWith(t, 1, 3, func(cfg *brokerd.Config) {
 		cfg.OffsetsTopic.Partitions, cfg.TransactionsTopic.Partitions = 3, 3
 		cfg.CleanInterval, cfg.LagMax = time.Second, 2*sessionTimeout
+		cfg.Rack, cfg.HasRack, cfg.FollowerReads = fmt.Sprint("r", cfg.NodeID), true, seed%2 == 0
 		direct, proxied := cfg.Dial, v.proxy.Wrap(cfg.Dial)
 		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if slices.Contains(cfg.Controllers, address) {
@@ -152,7 +153,7 @@ func (v *virtual) options(seed uint64) Options {
 	return Options{
 		Name: "t", Seed: seed, Seeds: []string{address(v.Brokers[0]), address(v.Brokers[1]), address(v.Brokers[2])},
 		Dial: v.proxy.Wrap(v.Quorum.Net.Host("client").Dial), Proxy: v.proxy,
-		Versions: []Version{TV1, TV2}, Replicas: 3, Pause: 100 * time.Millisecond,
+		Versions: []Version{TV1, TV2}, Replicas: 3, Pause: 100 * time.Millisecond, Racks: []string{"r1", "r2", "r3"},
 	}
 }
 

@@ -37,7 +37,7 @@ func newReader(name string) *reader {
 func (w *Workload) follow(ctx context.Context, r *reader, from kgo.Offset) {
 	client := w.newClient(
 		kgo.ConsumeTopics(w.nameOf(Plain), w.nameOf(Compacted)), kgo.ConsumeResetOffset(from), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.FetchMaxPartitionBytes(fetchBytes), kgo.FetchMaxWait(fetchWait),
+		kgo.FetchMaxPartitionBytes(fetchBytes), kgo.FetchMaxWait(fetchWait), w.rack(),
 	)
 	defer client.Close()
 	for ctx.Err() == nil {
@@ -45,6 +45,15 @@ func (w *Workload) follow(ctx context.Context, r *reader, from kgo.Offset) {
 		fetches.EachError(func(_ string, _ int32, err error) { w.countError(err) })
 		fetches.EachRecord(func(record *kgo.Record) { r.add(w.readOf(record)) })
 	}
+}
+
+// rack puts the next reader into the next rack.
+func (w *Workload) rack() kgo.Opt {
+	racks := w.options.Racks
+	if len(racks) == 0 {
+		return kgo.Rack("")
+	}
+	return kgo.Rack(racks[w.readers.Add(1)%uint64(len(racks))])
 }
 
 // reread starts one short-lived reader after the other, and returns their views.

@@ -54,6 +54,8 @@ type Options struct {
 	Replicas int16
 	// Durable sets flush.messages=1 on all topics, so that transactions must survive a power cut of all brokers.
 	Durable bool
+	// Racks, if not empty, are those of the brokers. The readers then take turns in them (KIP-392).
+	Racks []string
 	// Pause is the average idle time of a producer in each transaction. It sets the load.
 	Pause time.Duration
 }
@@ -67,6 +69,8 @@ type Workload struct {
 	producers uint64
 	// clock orders commits and reads. Virtual time would give many of them the same instant.
 	clock atomic.Int64
+	// readers counts the clients that rack has placed.
+	readers atomic.Uint64
 
 	writers []*writer
 	reader  *reader
