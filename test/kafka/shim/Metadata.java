@@ -42,6 +42,9 @@ final class Metadata implements Facade.Handler {
             case "getLeaderAndIsr" -> partition(args).map(Metadata::leaderAndIsr);
             case "getPartitionLeaderEndpoint" ->
                 partition(args).filter(found -> found.leaderId() >= 0).map(found -> node(found.leaderId(), args[2]));
+            case "getPartitionReplicaEndpoints" -> partition((TopicPartition) args[0]).stream()
+                .flatMap(found -> found.replicaNodes().stream()).filter(aliveBrokers()::contains)
+                .collect(Collectors.toMap(id -> id, id -> node(id, args[1])));
             case "hasAliveBroker" -> aliveBrokers().contains(args[0]);
             case "isBrokerFenced" -> !aliveBrokers().contains(args[0]);
             case "getAliveBrokerNodes" -> aliveBrokers().stream().map(id -> node(id, args[0])).toList();

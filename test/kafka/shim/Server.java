@@ -55,7 +55,8 @@ abstract class Server implements Facade.Handler {
         settings.keySet().removeAll(List.of("controller.quorum.voters", "controller.quorum.bootstrap.servers",
             "metadata.log.dir", "log.dir", "broker.id"));
         settings.forEach((key, value) -> {
-            if (PLUGIN_KEY.matcher(key).matches() && !value.isEmpty() && !value.equals(AUTHORIZER)) {
+            if (PLUGIN_KEY.matcher(key).matches() && !value.isEmpty() && !value.equals(AUTHORIZER)
+                && !value.endsWith(".RackAwareReplicaSelector")) {
                 attempt.note("plugin " + key);
             }
         });
