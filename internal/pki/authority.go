@@ -13,8 +13,10 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"time"
 )
 
@@ -68,6 +70,28 @@ func NewAuthority(cluster string, now time.Time) (*Authority, error) {
 		return nil, fmt.Errorf("create the CA: %w", err)
 	}
 	return &Authority{KeyPair: *pair, Cluster: cluster}, nil
+}
+
+// ParseAuthority returns the CA among the PEM certificates that the key belongs to.
+func ParseAuthority(certsPEM, keyPEM []byte) (*Authority, error) {
+	for block, rest := pem.Decode(certsPEM); block != nil; block, rest = pem.Decode(rest) {
+		if pair, err := parseKeyPair(pem.EncodeToMemory(block), keyPEM); err == nil && len(pair.TLS.Leaf.Subject.Organization) == 1 {
+			return &Authority{KeyPair: *pair, Cluster: pair.TLS.Leaf.Subject.Organization[0]}, nil
+		}
+	}
+	return nil, errors.New("no certificate of a Skiff CA matches the key")
+}
+
+// IsCurrent reports whether a holder can keep its certificate: this CA has signed it, it matches the key, it has all
+// hosts, and it is not due for renewal.
+func (a *Authority) IsCurrent(h Holder, certPEM, keyPEM []byte, now time.Time) bool {
+	pair, err := parseKeyPair(certPEM, keyPEM)
+	if err != nil {
+		return false
+	}
+	cert := pair.TLS.Leaf
+	return cert.CheckSignatureFrom(a.TLS.Leaf) == nil && cert.NotAfter.Sub(now) >= RenewBefore &&
+		!slices.ContainsFunc(h.Hosts, func(host string) bool { return cert.VerifyHostname(host) != nil })
 }
 
 // Pool returns a pool that contains only this CA.

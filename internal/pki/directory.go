@@ -39,12 +39,11 @@ func (d Directory) open() (*Authority, []*x509.Certificate, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the CA's key: %w", err)
 	}
-	for i, cert := range trusted {
-		if pair, err := parseKeyPair(encodeCertificates(cert), key); err == nil && len(cert.Subject.Organization) == 1 {
-			return &Authority{KeyPair: *pair, Cluster: cert.Subject.Organization[0]}, trusted[i:], nil
-		}
+	ca, err := ParseAuthority(encodeCertificates(trusted...), key)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s is not the key of a Skiff CA in %s", d.Path("", CAKeyFile), d.Path("", CAFile))
 	}
-	return nil, nil, fmt.Errorf("%s is not the key of a Skiff CA in %s", d.Path("", CAKeyFile), d.Path("", CAFile))
+	return ca, trusted[slices.IndexFunc(trusted, ca.TLS.Leaf.Equal):], nil
 }
 
 // CreateOptions are the arguments of [Directory.Create].

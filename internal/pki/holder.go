@@ -24,7 +24,7 @@ const bothRoles = "combined"
 type Holder struct {
 	// Name is the certificate's common name, such as "broker-1" or "alice". The principal is User:CN=Name.
 	Name string
-	// Hosts are the DNS names and IP addresses of a node.
+	// Hosts are the DNS names and IP addresses of a node, or of a user that is also a server.
 	Hosts []string
 	role  string // empty for a client
 	id    int32
@@ -82,11 +82,11 @@ func holderOf(cert *x509.Certificate) Holder {
 			return node(role, int32(id), hosts)
 		}
 	}
-	return Client(cert.Subject.CommonName)
+	return Holder{Name: cert.Subject.CommonName, Hosts: hosts}
 }
 
 // Template returns the certificate to issue for a holder. It is valid for about a year from now. A node may use it as
-// a server and as a client, and a user only as a client.
+// a server and as a client, and so may a user with hosts. Any other user is only a client.
 func (a *Authority) Template(h Holder, now time.Time) *x509.Certificate {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: h.Name},
@@ -94,7 +94,7 @@ func (a *Authority) Template(h Holder, now time.Time) *x509.Certificate {
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true,
 	}
-	if h.role == "" {
+	if h.role == "" && len(h.Hosts) == 0 {
 		return template
 	}
 	// Consecutive ids expire a week apart, and 31 consecutive ids all expire on different days.

@@ -110,6 +110,7 @@ var layers = []string{
 	"cmd/skiff/profile",
 	"cmd/skiff/tooltest",
 	"cmd/localcluster",
+	"cmd/kubernetes",
 	"cmd/skiff/command",
 	"cmd/skiff",
 

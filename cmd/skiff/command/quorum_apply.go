@@ -27,12 +27,12 @@ type applyAction struct {
 
 // applying holds the flags and the state of `skiff quorum apply`.
 type applying struct {
-	f                                  *finder
-	dryRun, acceptNoMargin, newCluster bool
-	clusterID                          string
-	voters                             []bootstrap.Voter
-	client                             *client.Client
-	actions                            []applyAction
+	f                                          *finder
+	dryRun, acceptNoMargin, newCluster, noInit bool
+	clusterID                                  string
+	voters                                     []bootstrap.Voter
+	client                                     *client.Client
+	actions                                    []applyAction
 }
 
 func (f *finder) quorumApply() *cobra.Command {
@@ -64,6 +64,7 @@ repeat, and must be repeated if it was interrupted.`,
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "check and list the changes, and change nothing")
 	cmd.Flags().BoolVar(&a.acceptNoMargin, "accept-no-margin", false, acceptNoMarginHelp)
 	cmd.Flags().BoolVar(&a.newCluster, "new-cluster", false, "initialise empty nodes even if nodes of an earlier cluster are connecting to them")
+	cmd.Flags().BoolVar(&a.noInit, "no-init", false, "fail instead of creating a cluster if all nodes are empty; use it once the cluster exists")
 	return cmd
 }
 
@@ -157,6 +158,10 @@ func classifyNodes(results []inspect.NodeResponse, clusterID string) (running bo
 }
 
 func (a *applying) initialise(ctx context.Context) error {
+	if a.noInit {
+		return exit.Refused("run `skiff doctor`; to get the metadata back, mount the old disks, or recover or restore it (docs/operate/recovery.md)",
+			"no listed node has the metadata of a cluster, and --no-init forbids creating one; nothing was changed")
+	}
 	for _, v := range a.voters {
 		a.actions = append(a.actions, applyAction{"init", v.NodeID, v.Address})
 	}

@@ -43,7 +43,7 @@ func Command() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
-	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand())...)
+	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand(), kubernetesCommand())...)
 	addHelpGroup(root, "Use a cluster:", consoleCommand(), topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
 	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
 	addHelpGroup(root, "Diagnose problems:", doctorCommand(), explainCommand(), historyCommand(), healthCommand(), debugCommand(), logCommand(), versionCommand())

@@ -1,0 +1,1 @@
+../../../../docs/operate/alerts.yml
