@@ -6,6 +6,8 @@ import "github.com/skiffmq/skiff/fsm"
 type Proposal struct {
 	// Moves has at most one move for each partition, the most urgent first. Any subset may run at the same time.
 	Moves []Move
+	// Waiting counts further moves that need the room that other moves free. A later plan has them.
+	Waiting int
 	// Brokers lists the registered brokers, and the unregistered ones that still have replicas, by id.
 	Brokers []BrokerPlan
 	// Problems lists what no move can fix, once for each code and broker.
@@ -64,7 +66,7 @@ type BrokerPlan struct {
 	Rack string
 	// Capacity is the size of the broker's file systems in bytes, or 0 if it is unknown.
 	Capacity int64
-	// Before counts running reassignments as finished. After also counts the moves of the plan.
+	// Before counts running reassignments as finished. After also counts the planned and the waiting moves.
 	Before, After Load
 }
 

@@ -1,0 +1,103 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// PlanOptions configure [Plan].
+type PlanOptions struct {
+	// Topics limits the moves to these topics. Empty means all topics. The bytes of other topics still count.
+	Topics []string
+	// Exclude and Dead list the brokers to move all replicas off: those that an operator removes, and those that stay
+	// fenced. An unregistered broker counts as removed.
+	Exclude, Dead []int32
+	// Replicas is the minimum replication factor. Partitions with more replicas keep them.
+	Replicas int
+	// ForcedOnly limits the plan to the moves that Exclude, Dead and Replicas require.
+	ForcedOnly bool
+	// Settled has the partitions that moved recently, and ManualTopics the topics that an operator places. Their
+	// replicas make only forced moves.
+	Settled      map[fsm.PartitionID]bool
+	ManualTopics []string
+	// Tolerance says which brokers count as even. A zero field selects its default.
+	Tolerance Tolerance
+}
+
+// Tolerance says when the bytes of two brokers count as even.
+type Tolerance struct {
+	// Percent is the accepted difference, as a share of the larger broker. The default is 10. A larger difference
+	// starts moves, and they continue down to two thirds of it, so that noise does not start them again.
+	Percent int
+	// Bytes is the average size of a broker below which sizes are noise, and a plan counts replicas. The default is
+	// 4 MiB.
+	Bytes int64
+}
+
+// Plan returns the moves that balance a cluster. It is deterministic, and it fails only for an unknown topic.
+//
+// It first moves the replicas off dead and removed brokers, and adds missing ones. Then it applies these rules. A rule
+// never makes an earlier one worse.
+//
+//  1. The replicas of a partition are in different racks.
+//  2. No file system is above DiskLimitPercent.
+//  3. Each topic has equally many replicas on all brokers, give or take one.
+//  4. All brokers hold equally many bytes, within the tolerance.
+//  5. All brokers are the preferred leader equally often, within the tolerance.
+//  6. The moves copy few bytes.
+//
+// The search changes a copy of the assignment, one or two replicas at a time. Only the difference between its start and
+// its end is copied, so taking back a step is free (ADR 0125). The search is greedy, and may miss a better assignment.
+//
+// A running reassignment counts as finished. Brokers that are fenced, shutting down, cordoned or drained receive no
+// replicas, and rules 3 to 5 ignore them. So a restart of a broker in a balanced cluster gives an empty plan.
+func Plan(img *fsm.Image, usage Usage, o PlanOptions) (*Proposal, error) {
+	for _, name := range o.Topics {
+		if _, ok := img.TopicByName(name); !ok {
+			return nil, fmt.Errorf("there is no topic %q", name)
+		}
+	}
+	o.Tolerance = Tolerance{Percent: cmp.Or(o.Tolerance.Percent, 10), Bytes: cmp.Or(o.Tolerance.Bytes, 4<<20)}
+	p := newPlanner(img, usage, o)
+	p.eachPartition(p.placeForced)
+	if o.ForcedOnly {
+		for _, part := range p.parts {
+			part.pinned = true
+		}
+	} else {
+		p.spreadRacks()
+		p.relieveDisks()
+	}
+	p.spreadTopics()
+	if p.levelBytes() {
+		p.trim()
+		p.spreadTopics()
+		p.levelBytes()
+	}
+	p.eachPartition((*plannedPartition).keepPositions)
+	if !o.ForcedOnly {
+		p.levelLeaders()
+	}
+	return p.proposal(), nil
+}
+
+// eachPartition calls fn for the partitions of the selected topics.
+func (p *planner) eachPartition(fn func(*plannedPartition)) {
+	for _, part := range p.parts {
+		if part.topic.selected {
+			fn(part)
+		}
+	}
+}
+
+// keepPositions puts the replicas that stay at their old positions. A step that was taken back may have changed them.
+func (part *plannedPartition) keepPositions() {
+	for at, b := range part.from {
+		if now := slices.Index(part.to, b); now >= 0 {
+			part.to[at], part.to[now] = b, part.to[at]
+		}
+	}
+}

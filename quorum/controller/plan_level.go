@@ -1,0 +1,200 @@
+package controller
+
+import (
+	"cmp"
+	"slices"
+)
+
+// leveler evens out one kind of load between brokers: the replicas of a topic, bytes or leaderships.
+type leveler struct {
+	brokers []*plannedBroker
+	// load has the load of each broker, by index. shift keeps it up to date.
+	load []int64
+	// weights breaks ties, and may be nil.
+	weights []int64
+	// share is the accepted difference, as a share of the larger load. A difference of 1 is always accepted, because a
+	// move would only reverse it.
+	share float64
+	// shift moves some load and reports whether it did. If not, it may name more destinations that would fail too.
+	shift func(from, to *plannedBroker) (ok bool, hopeless func(*plannedBroker) bool)
+}
+
+// apart reports whether two brokers differ by more than the tolerance.
+func (l *leveler) apart(from, to *plannedBroker) bool {
+	difference := l.load[from.index] - l.load[to.index]
+	return difference > 1 && float64(difference) > l.share*float64(l.load[from.index])
+}
+
+func (l *leveler) less(a, b *plannedBroker) bool {
+	x, y := l.load[a.index], l.load[b.index]
+	return x < y || x == y && l.weights != nil && l.weights[a.index] < l.weights[b.index]
+}
+
+// run shifts load from the fullest broker to the emptiest that can take some, and reports whether it shifted any.
+//
+// It compares pairs and needs no average, which racks and disks of unequal size may put out of reach. It ends because
+// each shift lowers the sum of the squared loads.
+func (l *leveler) run() bool {
+	shifted := false
+	for l.sweep() { // a shift may have opened the way for a pair that failed before
+		shifted = true
+	}
+	return shifted
+}
+
+// sweep shifts load until each pair is even or has failed once.
+func (l *leveler) sweep() (shifted bool) {
+	if len(l.brokers) == 0 {
+		return false
+	}
+	least := l.extreme(l.brokers, false)
+	var sources []*plannedBroker
+	for _, b := range l.brokers {
+		if l.apart(b, least) {
+			sources = append(sources, b)
+		}
+	}
+	narrowed := map[*plannedBroker][]*plannedBroker{} // the remaining destinations of a source that has failed
+	for len(sources) > 0 {
+		from := l.extreme(sources, true)
+		targets, isNarrowed := narrowed[from]
+		if !isNarrowed {
+			targets = l.brokers
+		}
+		to := l.extreme(targets, false) // never empty: it has from
+		if !l.apart(from, to) {
+			sources = slices.DeleteFunc(sources, func(b *plannedBroker) bool { return b == from })
+			continue
+		}
+		ok, hopeless := l.shift(from, to)
+		if shifted = shifted || ok; ok {
+			continue
+		}
+		if !isNarrowed {
+			targets = slices.Clone(targets)
+		}
+		narrowed[from] = slices.DeleteFunc(targets, func(b *plannedBroker) bool {
+			return b == to || b != from && hopeless != nil && hopeless(b)
+		})
+	}
+	return shifted
+}
+
+// extreme returns the first broker with the most load, or with the least.
+func (l *leveler) extreme(brokers []*plannedBroker, most bool) *plannedBroker {
+	best := brokers[0]
+	for _, b := range brokers[1:] {
+		if most && l.less(best, b) || !most && l.less(b, best) {
+			best = b
+		}
+	}
+	return best
+}
+
+// share returns the accepted difference between two brokers. It is tighter once moves have begun.
+func (p *planner) share() float64 {
+	if p.moving {
+		return float64(p.Tolerance.Percent) / 150
+	}
+	return float64(p.Tolerance.Percent) / 100
+}
+
+// levelWithHysteresis runs a leveler only if moves have begun or the full tolerance is exceeded.
+func (p *planner) levelWithHysteresis(l *leveler) {
+	shift := l.shift
+	l.share, l.shift = p.share(), func(from, to *plannedBroker) (bool, func(*plannedBroker) bool) {
+		ok, hopeless := shift(from, to)
+		p.moving = p.moving || ok
+		l.share = p.share()
+		return ok, hopeless
+	}
+	l.run()
+}
+
+func inRack(rack int) func(*plannedBroker) bool {
+	return func(b *plannedBroker) bool { return b.rack == rack }
+}
+
+// topicSpread holds the replicas of one topic while they are evened out. The slices are by broker index.
+type topicSpread struct {
+	*planner
+	counts, topicWeights []int64
+	// queues has the replicas that may leave, those that are only planned first.
+	queues [][]*plannedPartition
+}
+
+// spreadTopics evens out each topic. The small topics come last, so that their spare replicas can even out the bytes.
+func (p *planner) spreadTopics() {
+	n := len(p.brokers)
+	s := &topicSpread{planner: p, counts: make([]int64, n), topicWeights: make([]int64, n), queues: make([][]*plannedPartition, n)}
+	l := &leveler{brokers: p.open, load: s.counts, weights: p.weights, shift: s.shift}
+	topics := slices.DeleteFunc(slices.Clone(p.topics), func(t *plannedTopic) bool { return len(t.parts) < 2 })
+	slices.SortStableFunc(topics, func(a, b *plannedTopic) int { return cmp.Compare(b.parts[0].weight, a.parts[0].weight) })
+	for _, t := range topics {
+		clear(s.counts)
+		clear(s.topicWeights)
+		for i := range s.queues {
+			s.queues[i] = s.queues[i][:0]
+		}
+		for _, current := range [...]bool{false, true} {
+			for _, part := range t.parts {
+				for _, b := range part.to {
+					if part.wasOn(b) == current {
+						s.add(part, b)
+					}
+				}
+			}
+		}
+		l.run()
+	}
+}
+
+func (s *topicSpread) add(part *plannedPartition, b *plannedBroker) {
+	s.counts[b.index]++
+	s.topicWeights[b.index] += part.weight
+	if part.mayLeave(b) {
+		s.queues[b.index] = append(s.queues[b.index], part)
+	}
+}
+
+// shift moves one replica of the topic. It prefers a step that copies nothing more. Among the others, it chooses the
+// size that also evens out the topic's bytes. trim later looks for smaller ones.
+func (s *topicSpread) shift(from, to *plannedBroker) (bool, func(*plannedBroker) bool) {
+	ideal := (s.topicWeights[from.index] - s.topicWeights[to.index]) / (s.counts[from.index] - s.counts[to.index])
+	queue := s.queues[from.index]
+	best, bestMiss, seen, compared, rackOpen := -1, int64(0), 0, 0, false
+	for ; seen < len(queue) && compared < s.sample; seen++ {
+		step := replicaStep{queue[seen], from, to}
+		if !step.keepsRacks() {
+			continue
+		}
+		if rackOpen = true; step.part.isOn(to) || !s.fits(step, replicaStep{}, fillEven) {
+			continue
+		}
+		compared++
+		miss := max(step.part.weight-ideal, ideal-step.part.weight)
+		if cost := step.cost(); cost <= 0 {
+			miss = cost - 1
+		}
+		if best < 0 || miss < bestMiss {
+			best, bestMiss = seen, miss
+		}
+	}
+	switch {
+	case !rackOpen:
+		return false, inRack(to.rack)
+	case best < 0:
+		return false, nil
+	}
+	part := queue[best]
+	queue[best] = queue[0]
+	if queue = queue[1:]; bestMiss >= 0 { // the next search starts with other replicas
+		queue = append(queue[seen-1:], queue[:seen-1]...)
+	}
+	s.queues[from.index] = queue
+	s.take(replicaStep{part, from, to})
+	s.counts[from.index]--
+	s.topicWeights[from.index] -= part.weight
+	s.add(part, to)
+	return true, nil
+}
