@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -52,34 +53,76 @@ var (
 // ParseJAAS parses a value of the form `MODULE required key="value" ...;`. Its errors give a position and never quote
 // the text.
 func ParseJAAS(text string) (JAAS, error) {
-	s := jaasScanner{rest: text}
-	fail := func(want string) (JAAS, error) {
-		return JAAS{}, fmt.Errorf("invalid JAAS configuration: want %s at byte %d", want, len(text)-len(s.rest)+1)
+	s := jaasScanner{rest: text, size: len(text)}
+	j, err := s.entry()
+	if s.skipSpace(); err == nil && s.rest != "" {
+		return JAAS{}, s.want("nothing after the semicolon")
 	}
+	return j, err
+}
+
+// ParseJAASFile parses sections of the form `NAME { MODULE required key="value" ...; ... };`, and returns the login
+// modules of each section. Its errors give a position and never quote the text.
+func ParseJAASFile(text string) (map[string][]JAAS, error) {
+	s, sections := jaasScanner{rest: text, size: len(text)}, map[string][]JAAS{}
+	for s.skipSpace(); s.rest != ""; s.skipSpace() {
+		name, ok := s.text()
+		if !ok || sections[name] != nil || !s.symbol("{") {
+			return nil, s.want("the name of a new section, and {")
+		}
+		for !s.symbol("}") {
+			j, err := s.entry()
+			if err != nil {
+				return nil, err
+			}
+			sections[name] = append(sections[name], j)
+		}
+		s.symbol(";")
+	}
+	return sections, nil
+}
+
+var jaasQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+
+// Text returns j as a value of sasl.jaas.config. It includes the passwords.
+func (j JAAS) Text() string {
+	words := []string{`"` + jaasQuoter.Replace(j.Module) + `"`, "required"}
+	for _, key := range slices.Sorted(maps.Keys(j.Options)) {
+		words = append(words, `"`+jaasQuoter.Replace(key)+`"="`+jaasQuoter.Replace(j.Options[key])+`"`)
+	}
+	return strings.Join(words, " ") + ";"
+}
+
+type jaasScanner struct {
+	rest string
+	size int // of the whole text
+}
+
+func (s *jaasScanner) want(what string) error {
+	return fmt.Errorf("invalid JAAS configuration: want %s at byte %d", what, s.size-len(s.rest)+1)
+}
+
+// entry consumes one login module, up to its semicolon.
+func (s *jaasScanner) entry() (JAAS, error) {
 	module, ok := s.text()
 	if !ok {
-		return fail("the name of a login module")
+		return JAAS{}, s.want("the name of a login module")
 	}
 	if flag, _ := s.text(); !slices.Contains([]string{"required", "requisite", "sufficient", "optional"}, strings.ToLower(flag)) {
-		return fail(`"required" after the login module`)
+		return JAAS{}, s.want(`"required" after the login module`)
 	}
 	j := JAAS{Module: module, Options: map[string]string{}}
 	for !s.symbol(";") {
 		key, ok := s.text()
 		if !ok || !s.symbol("=") {
-			return fail(`key="value" or a final semicolon`)
+			return JAAS{}, s.want(`key="value" or a final semicolon`)
 		}
 		if j.Options[key], ok = s.text(); !ok {
-			return fail("a value in double quotes")
+			return JAAS{}, s.want("a value in double quotes")
 		}
-	}
-	if s.skipSpace(); s.rest != "" {
-		return fail("nothing after the semicolon")
 	}
 	return j, nil
 }
-
-type jaasScanner struct{ rest string }
 
 func (s *jaasScanner) skipSpace() { s.rest = s.rest[len(jaasSpace.FindString(s.rest)):] }
 

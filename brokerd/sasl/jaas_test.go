@@ -54,3 +54,20 @@ func FuzzJAAS(f *testing.F) {
 		}
 	})
 }
+
+// Each module of a file must survive the conversion to a value of sasl.jaas.config.
+func FuzzJAASFile(f *testing.F) {
+	f.Add("KafkaServer { a required b=\"\\\"\\\\\\n\" 'c d'=e; f optional; }; // end")
+	f.Add("A { a required; }; A { a required; };")
+	f.Fuzz(func(t *testing.T, text string) {
+		sections, _ := ParseJAASFile(text)
+		for _, modules := range sections {
+			for _, j := range modules {
+				again, err := ParseJAAS(j.Text())
+				if err != nil || again.Module != j.Module || !maps.Equal(again.Options, j.Options) {
+					t.Fatalf("%q: got %q, %v", j.Text(), again.Text(), err)
+				}
+			}
+		}
+	})
+}

@@ -1,9 +1,12 @@
 package config
 
 import (
+	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -22,6 +25,8 @@ type Container struct {
 	Voters map[int32]string
 	// ClusterID is the required cluster id. If it is empty, a new cluster gets a random one.
 	ClusterID string
+	// Users are created at startup, unless they exist.
+	Users []ScramUser
 	// Warnings are logged once at startup.
 	Warnings []string
 }
@@ -41,27 +46,46 @@ func (c *Container) Nodes() []Node {
 // containerLoader merges the sources of a container into one setting per key.
 type containerLoader struct {
 	root     string
+	environ  []string
+	mounts   []string // mount points
 	roles    Role
 	settings map[string]Setting
 	result   Container
 }
 
-// LoadContainer reads the variables and files that the apache/kafka and bitnami/kafka images accept, and fills in defaults for a
-// single node. It looks for mounted files and volumes below root, which is "/" except in tests. The error is an [*exit.Error].
+// LoadContainer reads the variables and files that the images of Apache, Confluent and Bitnami accept, and fills in defaults for a
+// single node (ADR 0131). It looks for mounted files and volumes below root, which is "/" except in tests. The error is an
+// [*exit.Error].
 func LoadContainer(root string, environ []string) (*Container, error) {
-	l := &containerLoader{root: root, settings: make(map[string]Setting)}
-	if err := l.readMountedFile(); err != nil {
-		return nil, err
-	}
-	if err := l.readVariables(environ); err != nil {
-		return nil, err
-	}
-	for _, step := range []func() error{l.resolveRoles, l.resolveClusterID, l.resolveAddresses, l.resolveDirectories, l.loadRoles} {
+	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
+	for _, step := range []func() error{
+		l.readMountedFile, l.readVariables, l.resolvePlaceholders, l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
+		l.resolveAddresses, l.resolveDirectories, l.resolveCertificates, l.resolveQuorumPort, l.resolveSASL, l.dropUnknown, l.loadRoles,
+	} {
 		if err := step(); err != nil {
 			return nil, err
 		}
 	}
 	return &l.result, nil
+}
+
+// LoadRunningContainer is LoadContainer for a health check or another command inside a container. It uses the variables of the
+// running `skiff container`, because a start command may have set more than the engine did. Without that process it uses environ.
+func LoadRunningContainer(root string, environ []string) (*Container, error) {
+	own, _ := os.Stat(root)                                           // nil equals no other root
+	processes, _ := filepath.Glob(filepath.Join(root, "proc/[0-9]*")) // the pattern is valid
+	for _, process := range processes {
+		command, err := os.ReadFile(filepath.Join(process, "cmdline"))
+		if err != nil || !strings.Contains(string(command), "skiff\x00container\x00") {
+			continue
+		}
+		// Containers can share their processes, so the root directory must be the same too.
+		theirs, _ := os.Stat(filepath.Join(process, "root"))
+		if variables, err := os.ReadFile(filepath.Join(process, "environ")); err == nil && os.SameFile(own, theirs) {
+			return LoadContainer(root, strings.Split(string(variables), "\x00"))
+		}
+	}
+	return LoadContainer(root, environ)
 }
 
 // put overrides earlier settings of the same key.
@@ -70,7 +94,26 @@ func (l *containerLoader) put(s Setting) {
 		s.Key = key.Name
 		delete(l.settings, key.Name+secretFileSuffix)
 	}
+	if strings.HasPrefix(s.Key, listenerPrefix) {
+		s.Key = foldKey(s.Key)
+	}
 	l.settings[s.Key] = s
+}
+
+// take removes a setting that only the container applies, and returns its value.
+func (l *containerLoader) take(key string) string {
+	defer delete(l.settings, key)
+	return l.value(key)
+}
+
+// getenv returns the value of a variable as it is.
+func (l *containerLoader) getenv(name string) (value string, ok bool) {
+	for _, entry := range l.environ {
+		if value, ok = strings.CutPrefix(entry, name+"="); ok {
+			return value, true
+		}
+	}
+	return "", false
 }
 
 func (l *containerLoader) value(key string) string { return l.settings[key].Value }
@@ -102,11 +145,6 @@ func (l *containerLoader) invalid(key, reason, fix string) error {
 }
 
 func (l *containerLoader) resolveRoles() error {
-	// If this key were ignored, three brokers that shared a ZooKeeper would silently start three separate clusters.
-	if l.value("zookeeper.connect") != "" {
-		return l.invalid("zookeeper.connect", "Skiff does not use ZooKeeper",
-			"remove it; for more than one node, set controller.quorum.voters instead (docs/use/install.md)")
-	}
 	l.setDefault("node.id", "1")
 	l.setDefault("process.roles", "broker,controller")
 	for _, name := range splitList(l.value("process.roles")) {
@@ -128,18 +166,21 @@ func (l *containerLoader) resolveRoles() error {
 	return nil
 }
 
-// resolveClusterID also accepts ids whose last character has unused bits set, such as Bitnami's example abcdefghijklmnopqrstuv.
+// resolveClusterID accepts any text, as Kafka does. Skiff's ids have 16 bytes, so other texts are hashed. The last character of
+// an id may have unused bits set, as in Bitnami's example abcdefghijklmnopqrstuv.
 func (l *containerLoader) resolveClusterID() error {
-	id := l.value("cluster.id")
+	id := l.take("cluster.id")
+	if id == "" {
+		return nil
+	}
 	raw, err := base64.RawURLEncoding.DecodeString(id)
-	if id != "" && (err != nil || len(raw) != 16) {
-		return l.invalid("cluster.id", "want 22 characters of URL-safe base64", "remove it, and Skiff generates a cluster id")
+	if err != nil || len(raw) != 16 {
+		sum := sha256.Sum256([]byte(id))
+		raw = sum[:16]
 	}
-	l.result.ClusterID = base64.RawURLEncoding.EncodeToString(raw)
-	if l.result.ClusterID != id {
-		l.warn(fmt.Sprintf("cluster id %s is stored in its canonical form %s", id, l.result.ClusterID))
+	if l.result.ClusterID = base64.RawURLEncoding.EncodeToString(raw); l.result.ClusterID != id {
+		l.warn(fmt.Sprintf("clients see the cluster id %s as %s, because Skiff stores an id as 16 bytes", id, l.result.ClusterID))
 	}
-	delete(l.settings, "cluster.id")
 	return nil
 }
 

@@ -1,10 +1,12 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/skiffmq/skiff/internal/exit"
@@ -19,10 +21,25 @@ var ignoredVariables = []struct {
 	reason  string
 }{
 	{regexp.MustCompile(`^((.*_)?OPTS|(JMX|JVM|GC|LOG4J|TOOLS_LOG4J)_.*)$`), "Skiff has no JVM"},
-	{regexp.MustCompile(`^(TLS_TYPE|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|(CLIENT|CONTROLLER|INTER_BROKER|CERTIFICATE)_(USER|PASSWORD)S?)$`), "Skiff takes Kafka's ssl.* and sasl.* keys instead (docs/use/install.md)"},
-	{regexp.MustCompile(`^(MAX_REQUEST_SIZE|MAX_PARTITION_FETCH_BYTES)$`), "they are client settings"},
+	{regexp.MustCompile(`^(CONTROLLER_(USER|PASSWORD))$`), "the quorum port has no SASL"},
+	{regexp.MustCompile(`^(MAX_REQUEST_SIZE|MAX_PARTITION_FETCH_BYTES|CLIENT_(LISTENER_NAME|SASL_MECHANISMS?))$`), "they are client settings"},
+	{regexp.MustCompile(`^CREATE_TOPICS$`), "only `skiff topic create` or a client creates topics"},
+	{regexp.MustCompile(`^SSL_ENABLED_MECHANISMS$`), "TLS has no mechanisms"}, // widely copied, and no typo of the SASL key
 	{regexp.MustCompile(`^(HOME|VERSION|DEBUG|ENABLE_KRAFT|KRAFT_(MODE|VERSION)|SKIP_KRAFT_STORAGE_INIT)$`), "they configure the scripts of another image"},
 }
+
+// renamedKeys are the names under which Bitnami's image also accepts a key.
+var renamedKeys = map[string]string{
+	"kraft.cluster.id":    "cluster.id",
+	"initial.controllers": "controller.quorum.voters",
+	"logs.dirs":           "log.dirs",
+}
+
+// scriptKeys matches the variables of Bitnami's scripts that configure SASL and TLS, converted like keys.
+var scriptKeys = regexp.MustCompile(`^(client\.(users|passwords)|inter\.broker\.(user|password)|certificate\.password|tls\.(type|truststore\.file|(.+\.)?client\.auth))$`)
+
+// continuation matches a backslash at the end of a line, with the indentation of the next line, or else any other escape.
+var continuation = regexp.MustCompile(`\\(\r?\n[ \t\f]*|$|.)`)
 
 // apacheSecrets translates the variables of Apache's image that name a file in /etc/kafka/secrets.
 var apacheSecrets = map[string]string{
@@ -80,53 +97,95 @@ func (v variable) ignoredReason() string {
 	return ""
 }
 
+// text returns the value. Kafka's images copy a variable into server.properties, so a backslash means what it means there.
+func (v variable) text() (string, error) {
+	if strings.HasPrefix(v.name, "SKIFF_") {
+		return v.value, nil
+	}
+	text, err := unescape(continuation.ReplaceAllStringFunc(v.value, func(escape string) string {
+		if escape == `\` || strings.Contains(escape, "\n") {
+			return ""
+		}
+		return escape
+	}))
+	if err != nil { // the error would quote a part of the value, which may be a password
+		return "", exit.Usage(`write \\ for a backslash`, `configuration: %s: \u needs four hexadecimal digits`, v.name)
+	}
+	return strings.TrimSpace(text), nil
+}
+
+// knownInContainer reports whether Skiff, Kafka or Bitnami's scripts have the key.
+func knownInContainer(key string) bool {
+	_, known := lookupKey(key)
+	return known || unusedKey(key) && !unknownAfterPrefix(key) || scriptKeys.MatchString(key) || key == "cluster.id" || renamedKeys[key] != ""
+}
+
 // setting converts the variable. For NAME_FILE, the value is the content of the file.
-func (v variable) setting(root string) (Setting, error) {
-	if suffix, ok := apacheSecrets[v.suffix]; ok {
-		v.suffix, v.value = suffix, filepath.Join(root, "etc/kafka/secrets", v.value)
-	}
-	suffix, inFile := strings.CutSuffix(v.suffix, "_FILE")
-	if _, isKey := lookupKey(variableToKey.Replace(strings.ToLower(v.suffix))); isKey { // such as tls.cert.file
-		suffix, inFile = v.suffix, false
-	}
-	s := Setting{Key: variableToKey.Replace(strings.ToLower(suffix)), Value: v.value, Source: Source{Kind: SourceEnv, Name: v.name}}
-	if inFile {
+func (v variable) setting() (s Setting, err error) {
+	s = Setting{Key: variableToKey.Replace(strings.ToLower(v.suffix)), Source: Source{Kind: SourceEnv, Name: v.name}}
+	_, isKey := lookupKey(s.Key) // such as tls.cert.file
+	if key, inFile := strings.CutSuffix(s.Key, secretFileSuffix); inFile && !isKey && knownInContainer(key) {
 		data, err := readBounded(v.value)
 		if err != nil {
 			return s, exit.Usage("mount the file and make it readable for the container's user", "configuration: %s: %v", v.name, err)
 		}
-		if s.Value = strings.TrimSpace(string(data)); s.Value == "" {
+		if s.Key, s.Value = key, strings.TrimSpace(string(data)); s.Value == "" {
 			return s, exit.Usage("write the value into the file", "configuration: %s: %s is empty", v.name, v.value)
 		}
+	} else if s.Value, err = v.text(); err != nil {
+		return s, err
 	}
-	switch s.Key {
-	case "kraft.cluster.id":
-		s.Key = "cluster.id"
-	case "tls.client.auth":
-		s.Key = "ssl.client.auth"
-	case "initial.controllers":
-		s.Key, s.Value = "controller.quorum.voters", directoryID.ReplaceAllString(s.Value, "$1")
+	if s.Key == "initial.controllers" {
+		s.Value = directoryID.ReplaceAllString(s.Value, "$1")
 	}
+	s.Key = cmp.Or(renamedKeys[s.Key], s.Key)
 	return s, nil
 }
 
-func (l *containerLoader) readVariables(environ []string) error {
+func (l *containerLoader) readVariables() error {
 	ignored := make(map[string][]string)
-	for _, v := range containerVariables(environ) {
+	for _, v := range containerVariables(l.environ) {
+		if suffix, ok := apacheSecrets[v.suffix]; ok {
+			v.suffix, v.value = suffix, filepath.Join(l.root, "etc/kafka/secrets", v.value)
+			// Apache's image reads these files only for a listener named SSL. Other setups give the value itself too.
+			if _, direct := l.getenv("KAFKA_" + strings.TrimSuffix(suffix, "_FILE")); direct && !pathExists(v.value) {
+				continue
+			}
+		}
 		if reason := v.ignoredReason(); reason != "" {
-			ignored[reason] = append(ignored[reason], v.name)
+			if jaasOption.MatchString(v.value) {
+				v.name += " (except for its JAAS file)"
+			}
+			if jaasOption.FindString(v.value) != v.value {
+				ignored[reason] = append(ignored[reason], v.name)
+			}
 			continue
 		}
-		s, err := v.setting(l.root)
+		s, err := v.setting()
 		if err != nil {
 			return err
 		}
-		l.put(s)
+		// Compose files pass on variables that are not set, and Kafka's images skip these when they are empty.
+		if s.Value != "" || !slices.Contains([]string{"advertised.listeners", "controller.quorum.voters", "cluster.id"}, s.Key) {
+			l.put(s)
+		}
 	}
 	for _, group := range ignoredVariables {
 		if names := ignored[group.reason]; names != nil {
 			l.warn(fmt.Sprintf("these variables are ignored because %s: %s", group.reason, strings.Join(names, ", ")))
 		}
 	}
+	l.raiseSmallSizes()
 	return nil
+}
+
+// raiseSmallSizes raises the sizes that Kafka 3 accepts below 1 MiB. Test setups lower them to save disk space.
+func (l *containerLoader) raiseSmallSizes() {
+	const least = 1 << 20
+	for _, key := range []string{"log.segment.bytes", "offsets.topic.segment.bytes", "transaction.state.log.segment.bytes", "log.cleaner.dedupe.buffer.size"} {
+		if n, err := strconv.Atoi(l.value(key)); err == nil && n > 0 && n < least {
+			l.warn(fmt.Sprintf("%s = %d (%s) is raised to the minimum, %d", key, n, l.settings[key].Source, least))
+			l.set(key, strconv.Itoa(least))
+		}
+	}
 }

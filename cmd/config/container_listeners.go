@@ -16,6 +16,13 @@ func (l *containerLoader) resolveAddresses() (err error) {
 	if l.result.Voters, err = parsePeers(l.value("controller.quorum.voters")); err != nil {
 		return l.invalid("controller.quorum.voters", err.Error(), "write id@host:port,...")
 	}
+	if len(l.result.Voters) > 1 && l.roles&RoleQuorum != 0 {
+		// As in Kafka, a static voter that lost its volume comes back without an operator (ADR 0132).
+		l.setDefault("controller.quorum.auto.join.enable", "true")
+	}
+	if names := l.value("controller.listener.names"); names != "" {
+		l.set("controller.listener.names", strings.ToUpper(names))
+	}
 	listeners, err := ParseListeners(l.value("listeners"))
 	if err != nil {
 		return l.invalid("listeners", err.Error(), "write NAME://host:port")
@@ -30,19 +37,44 @@ func (l *containerLoader) resolveAddresses() (err error) {
 			return err
 		}
 	}
-	var texts []string
-	for _, listener := range listeners {
+	for i, listener := range listeners {
 		if listener.wildcard() {
-			listener.Host = "" // 0.0.0.0 cannot be advertised; an empty host advertises the host name
+			listeners[i].Host = "" // 0.0.0.0 cannot be advertised; an empty host advertises the host name
 		}
-		texts = append(texts, listener.String())
 	}
-	l.set("listeners", strings.Join(texts, ","))
+	l.setListeners("listeners", listeners)
 	return nil
 }
 
+// listeners returns the value of listeners or advertised.listeners. It is empty if the value is invalid, which loadRoles reports.
+func (l *containerLoader) listeners(key string) []Listener {
+	list, _ := ParseListeners(l.value(key))
+	return list
+}
+
+func (l *containerLoader) setListeners(key string, list []Listener) {
+	var texts []string
+	for _, listener := range list {
+		texts = append(texts, listener.String())
+	}
+	if l.set(key, strings.Join(texts, ",")); texts == nil {
+		delete(l.settings, key)
+	}
+}
+
+// quorumListener returns the name of the quorum's listener.
+func (l *containerLoader) quorumListener() string {
+	return append(splitList(l.value("controller.listener.names")), "CONTROLLER")[0]
+}
+
+// protocol returns the security protocol of a listener. Without an entry in the map, that is its name.
+func (l *containerLoader) protocol(listener string) string {
+	protocols, _ := parseProtocols(l.value("listener.security.protocol.map")) // loadRoles reports an invalid map
+	return cmp.Or(protocols[listener], listener)
+}
+
 // defaultBrokerListeners returns PLAINTEXT for clients on the host and INTERNAL for other containers. If advertised.listeners
-// uses other names, it binds the advertised ports instead.
+// uses other names, or the variables were written for Apache's or Confluent's image, it binds the advertised ports as those do.
 func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
 	// Several brokers cannot share localhost:9092, so the brokers of a larger cluster advertise their host names.
 	if l.roles == roleBoth && len(l.result.Voters) <= 1 && len(splitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
@@ -51,6 +83,11 @@ func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
 	advertised, err := ParseListeners(l.value("advertised.listeners"))
 	if err != nil {
 		return nil, l.invalid("advertised.listeners", err.Error(), "write NAME://host:port")
+	}
+	// Kafka requires one of these two keys. With both roles it also requires listeners.
+	forKafka := l.value("zookeeper.connect") != "" || l.roles == RoleBroker && l.value("controller.listener.names") != ""
+	if forKafka && l.settings["advertised.listeners"].Source.Name == "KAFKA_ADVERTISED_LISTENERS" {
+		return onAllInterfaces(advertised), nil
 	}
 	if slices.ContainsFunc(advertised, func(a Listener) bool { return a.Name != "PLAINTEXT" && a.Name != "INTERNAL" }) {
 		return onAllInterfaces(advertised), nil
@@ -104,8 +141,10 @@ func (l *containerLoader) addQuorumListener(listeners []Listener) ([]Listener, e
 	standalone := len(voters) == 0 && len(servers) == 0
 
 	l.setDefault("controller.listener.names", "CONTROLLER")
-	name, _, _ := strings.Cut(strings.ToUpper(l.value("controller.listener.names")), ",")
-	l.defaultToPlaintext(name)
+	name := l.quorumListener()
+	if _, hasProtocol := protocolIDs[l.protocol(name)]; !hasProtocol {
+		l.defaultToPlaintext(name)
+	}
 	at := slices.IndexFunc(listeners, func(listener Listener) bool { return listener.Name == name })
 	if at < 0 {
 		added, err := parseListener(name + "://" + cmp.Or(address, ":9093"))
@@ -127,14 +166,17 @@ func (l *containerLoader) addQuorumListener(listeners []Listener) ([]Listener, e
 	return listeners, nil
 }
 
-// isOwnAddress reports whether address is on loopback or has this container's host name, with or without a domain. It does not use
-// DNS: the name of a Service can resolve to each of several nodes in turn, and each of them would then create its own cluster.
+// isOwnAddress reports whether address is on loopback, has this container's host name with or without a domain, or has the short
+// name that it advertises outside Kubernetes. It does not use DNS: the name of a Service can resolve to each
+// of several nodes in turn, and each of them would then create its own cluster.
 func (l *containerLoader) isOwnAddress(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return false // loadRoles reports the invalid address
 	}
-	if loopback(address) {
+	_, inPod := l.getenv("KUBERNETES_SERVICE_HOST")
+	advertises := slices.ContainsFunc(l.listeners("advertised.listeners"), func(a Listener) bool { return a.Host == host })
+	if loopback(address) || advertises && !inPod && !strings.Contains(host, ".") {
 		return true
 	}
 	name, err := os.ReadFile(filepath.Join(l.root, "proc/sys/kernel/hostname"))

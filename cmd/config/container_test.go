@@ -2,47 +2,135 @@ package config
 
 import (
 	"fmt"
+	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/skiffmq/skiff/internal/pki"
 )
 
-// TestContainer runs testdata/container.txt. An input line is a variable, or "PATH: CONTENT" for a file in the container.
+// TestContainer runs testdata/container*.txt. An input line is a variable, or "PATH: CONTENT" for a file in the container. In a
+// variable, $NL is a line break.
 func TestContainer(t *testing.T) {
-	datadriven.RunTest(t, "testdata/container.txt", func(t *testing.T, d *datadriven.TestData) string {
-		root := t.TempDir()
-		var environ []string
-		for line := range strings.Lines("/proc/self/mounts: overlay /\n/proc/self/mounts: volume /var/lib/skiff\n" + d.Input + "\n") {
-			if path, content, isFile := strings.Cut(line, ": "); isFile {
-				appendToFile(t, filepath.Join(root, path), content)
-			} else {
-				environ = append(environ, strings.ReplaceAll(line, "$ROOT", root))
-			}
+	t.Parallel()
+	for _, script := range []string{"container", "container_variables", "container_security"} {
+		t.Run(script, func(t *testing.T) { datadriven.RunTest(t, "testdata/"+script+".txt", loadContainerScript) })
+	}
+}
+
+func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
+	root := t.TempDir()
+	var environ []string
+	for line := range strings.Lines("/proc/self/mounts: overlay /\n/proc/self/mounts: volume /var/lib/skiff\n" + d.Input + "\n") {
+		line = strings.ReplaceAll(line, "$ROOT", root)
+		if path, content, isFile := strings.Cut(line, ": "); isFile {
+			appendToFile(t, filepath.Join(root, path), content)
+		} else {
+			environ = append(environ, strings.ReplaceAll(strings.TrimSuffix(line, "\n"), "$NL", "\n"))
 		}
-		var out strings.Builder
-		c, err := LoadContainer(root, environ)
+	}
+	var out strings.Builder
+	c, err := LoadContainer(root, environ)
+	if err != nil {
+		fmt.Fprintf(&out, "exit %d\n", Report(&out, "skiff", err))
+		return strings.ReplaceAll(out.String(), root, "")
+	}
+	fmt.Fprintf(&out, "voters %v, cluster id %q\n", c.Voters, c.ClusterID)
+	for _, node := range c.Nodes() {
+		// Print what the child process reads from its environment.
+		child, err := Load(node.Values.role, Input{Env: node.Values.Environ()})
 		if err != nil {
-			fmt.Fprintf(&out, "exit %d\n", Report(&out, "skiff", err))
-			return strings.ReplaceAll(out.String(), root, "")
+			t.Fatal(err)
 		}
-		fmt.Fprintf(&out, "voters %v, cluster id %q\n", c.Voters, c.ClusterID)
-		for _, node := range c.Nodes() {
-			// Print what the child process reads from its environment.
-			child, err := Load(node.Values.role, Input{Env: node.Values.Environ()})
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, v := range child.All() {
-				if d.HasArg(v.Key.Name) {
-					fmt.Fprintf(&out, "%s %s=%s\n", child.role, v.Key.Name, v.Text)
-				}
+		for _, v := range child.All() {
+			if d.HasArg(v.Key.Name) {
+				fmt.Fprintf(&out, "%s %s=%s\n", child.role, v.Key.Name, v.Text)
 			}
 		}
-		return strings.ReplaceAll(out.String(), root, "") + strings.Join(c.Warnings, "\n")
-	})
+		if child.role == RoleBroker {
+			printLogins(t, &out, child)
+		}
+	}
+	for _, user := range c.Users {
+		fmt.Fprintf(&out, "create %s with %s\n", user.ScramID, string(user.Password))
+	}
+	return strings.ReplaceAll(out.String()+strings.Join(c.Warnings, "\n"), root, "")
+}
+
+// printLogins prints the mechanisms and the users of each SASL listener.
+func printLogins(t *testing.T, out io.Writer, v *Values) {
+	t.Helper()
+	b, err := v.broker()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, l := range b.Listeners {
+		if s := b.Security[i].SASL; s != nil {
+			fmt.Fprintf(out, "listener %s %v", l.Name, s.Mechanisms)
+			for _, name := range slices.Sorted(maps.Keys(s.Passwords)) {
+				fmt.Fprintf(out, " %s:%s", name, string(s.Passwords[name]))
+			}
+			if jaas, _ := v.jaas(l.Name, v.text("sasl.mechanism.inter.broker.protocol")); l.Name == b.InterBroker {
+				fmt.Fprintf(out, ", brokers log in as %s:%s", jaas.Options["username"], jaas.Options["password"])
+			}
+			fmt.Fprintln(out)
+		}
+	}
+}
+
+func TestHealthCheckUsesTheVariablesOfTheRunningContainer(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	appendToFile(t, filepath.Join(root, "proc/self/mounts"), "overlay /\n")
+	expect := func(want int32) {
+		t.Helper()
+		if c, err := LoadRunningContainer(root, []string{"KAFKA_NODE_ID=7"}); err != nil || c.Broker.NodeID != want {
+			t.Fatalf("got %+v, %v; want node %d", c, err, want)
+		}
+	}
+	start := func(pid, command, itsRoot string) {
+		appendToFile(t, filepath.Join(root, "proc", pid, "cmdline"), command)
+		appendToFile(t, filepath.Join(root, "proc", pid, "environ"), "A=b\x00KAFKA_NODE_ID="+pid+"\x00")
+		if err := os.Symlink(itsRoot, filepath.Join(root, "proc", pid, "root")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	start("1", "sh\x00-c\x00skiff container\x00", root)
+	start("2", "skiff\x00container\x00", t.TempDir()) // another container of the pod
+	expect(7)
+	start("3", "/usr/bin/skiff\x00container\x00--no-init\x00", root)
+	expect(3)
+}
+
+// A keystore for Kafka names no node. The quorum would refuse it, unless its subject is a super user.
+func TestSingleVoterWithAForeignCertificateStaysOnLoopback(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	appendToFile(t, filepath.Join(root, "proc/self/mounts"), "overlay /\n")
+	dir := pki.Directory(filepath.Join(root, "pki"))
+	if _, err := dir.Create(pki.CreateOptions{Cluster: "test", Holders: []pki.Holder{pki.Client(pki.Admin)}}, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	environ := []string{
+		"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:SSL", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:9093",
+		"KAFKA_SSL_KEYSTORE_LOCATION=" + dir.Path(pki.Admin, pki.KeystoreFile), "KAFKA_SSL_TRUSTSTORE_LOCATION=" + dir.Path(pki.Admin, pki.CAFile),
+	}
+	for superUsers, want := range map[string]string{"User:CN=other": "127.0.0.1:9093", "User:CN=admin": ":9093"} {
+		c, err := LoadContainer(root, append(environ, "KAFKA_SUPER_USERS="+superUsers))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Quorum.Listener.Address(); got != want || c.Quorum.Exposed() {
+			t.Errorf("super.users=%s: the quorum listens on %s, want %s and TLS beyond loopback", superUsers, got, want)
+		}
+	}
 }
 
 func appendToFile(t *testing.T, path, content string) {

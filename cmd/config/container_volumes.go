@@ -1,19 +1,29 @@
 package config
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// The directories in which the images of Apache, Bitnami and Skiff keep data. Skiff's comes last because it is always a volume.
-var dataDirectories = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", "/var/lib/skiff"}
+// ownDirectory is the data directory of Skiff's image. It is always a volume.
+const ownDirectory = "/var/lib/skiff"
 
-// The directories in which the images of Apache and Bitnami look for server.properties. They exist only if they are mounted.
+// The directories in which the images of Confluent, Bitnami and Skiff keep data.
+var dataDirectories = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", ownDirectory}
+
+// The directories in which Kafka itself keeps data by default. They count only if a writable volume is mounted exactly there.
+var temporaryDirectories = []string{"/tmp/kafka-logs", "/tmp/kraft-combined-logs"}
+
+// The directories in which the images of Apache and Bitnami look for server.properties.
 var configDirectories = []string{"/mnt/shared/config", "/bitnami/kafka/config", "/opt/bitnami/kafka/config"}
 
 func pathExists(elem ...string) bool {
@@ -21,43 +31,69 @@ func pathExists(elem ...string) bool {
 	return err == nil
 }
 
-// readMountedFile reads server.properties. A directory without the file is an error: container engines create an empty directory
-// for a mistyped host path, and the defaults would then start a new, empty cluster (KAFKA-17953).
+// readMountedFile reads the first server.properties. Container engines create an empty directory for a mistyped host path, and the
+// defaults would then start a new, empty cluster (KAFKA-17953). So a mount without the file is an error, unless variables
+// describe the node.
 func (l *containerLoader) readMountedFile() error {
-	for _, dir := range configDirectories {
-		if !pathExists(l.root, dir) {
-			continue
-		}
-		path := filepath.Join(l.root, dir, "server.properties")
-		if _, err := os.Stat(path); err != nil {
-			return exit.Usage("check the host path of the mount, or remove the directory", "%s exists but has no readable server.properties: %v", dir, err)
-		}
-		settings, err := readFile(path)
-		for _, s := range settings {
-			l.put(s)
-		}
-		return err
-	}
-	return nil
-}
-
-// resolveDirectories chooses the default data directory and checks all data directories.
-func (l *containerLoader) resolveDirectories() error {
 	mounts, err := os.ReadFile(filepath.Join(l.root, "proc/self/mounts"))
 	if err != nil {
 		return exit.Failed("outside a Linux container, use `skiff up`", "list the volumes: %v", err)
 	}
+	for line := range strings.Lines(string(mounts)) {
+		if fields := strings.Fields(line); len(fields) > 1 {
+			l.mounts = append(l.mounts, fields[1])
+		}
+	}
+	hasRoles := slices.ContainsFunc(containerVariables(l.environ), func(v variable) bool { return v.suffix == "PROCESS_ROLES" })
+	for _, dir := range configDirectories {
+		path := filepath.Join(l.root, dir, "server.properties")
+		_, err := os.Lstat(path)
+		switch {
+		case !errors.Is(err, fs.ErrNotExist):
+			settings, err := readFile(path)
+			for _, s := range settings {
+				l.put(s)
+			}
+			return err
+		case !slices.Contains(l.mounts, dir):
+		case hasRoles:
+			l.warn(dir + " is mounted but has no server.properties, so only variables configure the node")
+		default:
+			return exit.Usage("check the host path of the mount, or remove the mount", "%s is mounted but has no server.properties", dir)
+		}
+	}
+	return nil
+}
+
+// defaultDirectory returns the default of log.dirs.
+func (l *containerLoader) defaultDirectory() string {
 	// Existing data comes first, so that mounting another volume never hides it.
-	at := slices.IndexFunc(dataDirectories, func(dir string) bool {
-		return pathExists(l.root, roleDirectories(dir, RoleQuorum)) || pathExists(l.root, roleDirectories(dir, RoleBroker))
-	})
-	if at < 0 {
-		at = slices.IndexFunc(dataDirectories, func(dir string) bool { return onVolume(string(mounts), dir) })
+	for _, dir := range slices.Concat(dataDirectories, temporaryDirectories) {
+		if pathExists(l.root, roleDirectories(dir, RoleQuorum)) || pathExists(l.root, roleDirectories(dir, RoleBroker)) {
+			return dir
+		}
 	}
-	if at < 0 {
-		at = len(dataDirectories) - 1
+	for _, dir := range dataDirectories {
+		if dir != ownDirectory && l.onVolume(dir) {
+			return dir
+		}
 	}
-	l.setDefault("log.dirs", dataDirectories[at])
+	for _, dir := range temporaryDirectories {
+		if slices.Contains(l.mounts, dir) && writable(filepath.Join(l.root, dir)) {
+			return dir
+		}
+	}
+	return ownDirectory
+}
+
+// resolveDirectories chooses the default data directory and checks all data directories.
+func (l *containerLoader) resolveDirectories() error {
+	// A path that only another image makes writable is no volume, so it holds no data that the replacement could hide.
+	if dir := l.value("log.dirs"); dir != "" && !strings.Contains(dir, ",") && !l.onVolume(dir) && !pathExists(l.root, dir) && !writable(filepath.Join(l.root, dir)) {
+		l.warn(fmt.Sprintf("log.dirs = %s (%s) is not on a volume and cannot be created, so %s is used", dir, l.settings["log.dirs"].Source, l.defaultDirectory()))
+		delete(l.settings, "log.dirs")
+	}
+	l.setDefault("log.dirs", l.defaultDirectory())
 
 	for _, dir := range splitList(l.value("log.dirs") + "," + l.value("metadata.log.dir")) {
 		if pathExists(l.root, dir, "meta.properties") {
@@ -66,21 +102,25 @@ func (l *containerLoader) resolveDirectories() error {
 				Fix: "mount an empty volume, and copy the topics with a Kafka client",
 			}
 		}
-		if !onVolume(string(mounts), dir) {
+		if !l.onVolume(dir) {
 			l.warn(fmt.Sprintf("%s is not on a volume: its data is lost when the container is removed", dir))
 		}
 	}
 	return nil
 }
 
-// onVolume reports whether dir is on a mount other than the root file system. mounts is the content of /proc/self/mounts.
-func onVolume(mounts, dir string) bool {
-	for line := range strings.Lines(mounts) {
-		if fields := strings.Fields(line); len(fields) > 1 && strings.HasPrefix(filepath.Clean(dir)+"/", fields[1]+"/") {
-			return true
-		}
+// onVolume reports whether dir is on a mount other than the root file system.
+func (l *containerLoader) onVolume(dir string) bool {
+	return slices.ContainsFunc(l.mounts, func(point string) bool { return strings.HasPrefix(filepath.Clean(dir)+"/", point+"/") })
+}
+
+// writable reports whether this process can write to dir, or can create it.
+func writable(dir string) bool {
+	err := unix.Access(dir, unix.W_OK)
+	if errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
+		return writable(filepath.Dir(dir))
 	}
-	return false
+	return err == nil
 }
 
 // roleDirectories appends /quorum or /broker to each directory of a list, so that both processes can share a volume.

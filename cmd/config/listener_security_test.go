@@ -29,7 +29,7 @@ func TestUnusableListenerSettingsSayWhatToWrite(t *testing.T) {
 		{"ssl.client.auth=required", "no listener has TLS", "remove the key"},
 		{withSASL, "GSSAPI", "sasl.enabled.mechanisms=SCRAM-SHA-512"},
 		{withSASL + "sasl.enabled.mechanisms=GSSAPI", "GSSAPI is not supported", "=SCRAM-SHA-512"},
-		{withPlain, "does not read JAAS files", "listener.name.sasl_ssl.plain.sasl.jaas.config=" + plainModule},
+		{withPlain, "only the container image reads JAAS files", "listener.name.sasl_ssl.plain.sasl.jaas.config=" + plainModule},
 		{withPlain + plainModule + `user_a="hunter2"`, "final semicolon", plainModule},
 		{withPlain + `com.example.Ldap required password="hunter2";`, "com.example.Ldap is not supported", plainModule},
 		{withPlain + plainModule + `user_a="${file:/hunter2:a}";`, "config.providers", "sasl.jaas.config.file"},

@@ -46,7 +46,7 @@ func (v *Values) readSASL(listener string, s *ListenerSecurity) error {
 		switch mechanism {
 		case sasl.Plain:
 			if s.SASL.Passwords = jaas.Passwords(); len(s.SASL.Passwords) == 0 {
-				return exit.Usage(jaasExample(listener, mechanism, `user_alice="PASSWORD"`), "configuration: listener %s has no users for PLAIN; Skiff does not read JAAS files", listener)
+				return exit.Usage(jaasExample(listener, mechanism, `user_alice="PASSWORD"`), "configuration: listener %s has no users for PLAIN; only the container image reads JAAS files", listener)
 			}
 		case sasl.OAuthBearer:
 			if s.SASL.OAuth, err = v.oauth(listener, jaas); err != nil {

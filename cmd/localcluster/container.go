@@ -20,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // Container supervises the processes of one container (ADR 0054). Unlike [Run] it never restarts a child: when a node exits, the
@@ -33,6 +34,8 @@ type Container struct {
 	NoInit bool
 	// ConsoleAddress is where the console listens. If it is empty, the container runs no console.
 	ConsoleAddress string
+	// Prepare is called once, when the quorum has an active controller, and before a new broker starts.
+	Prepare func(context.Context, *client.Client) error
 	// OnReady is called once, when all roles are ready.
 	OnReady func()
 	// Logger receives the supervisor's events. The children write to the same standard error.

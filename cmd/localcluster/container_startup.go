@@ -96,7 +96,7 @@ func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter,
 	return true
 }
 
-// awaitQuorum waits for an active controller and checks its cluster id.
+// awaitQuorum returns when a new broker may start: a controller is active, its cluster id is right, and Prepare has run.
 func (c *Container) awaitQuorum(ctx context.Context) error {
 	servers := c.Config.Nodes()[0].BootstrapServers
 	quorum, err := client.New(client.Config{Controllers: servers, TLS: c.quorumTLS})
@@ -123,7 +123,27 @@ func (c *Container) awaitQuorum(ctx context.Context) error {
 			Fix: "correct or remove CLUSTER_ID, or check the volume and the quorum's addresses",
 		}
 	}
-	return nil
+	if err := c.Prepare(ctx, quorum); err != nil {
+		return err
+	}
+	return c.awaitVoter(ctx)
+}
+
+// awaitVoter waits until a static voter that joins by itself is ready. Until then the new broker's port stays closed, so that a
+// TCP probe stops a rolling restart from removing the next voter (ADR 0132).
+func (c *Container) awaitVoter(ctx context.Context) error {
+	if c.Config.Broker == nil || c.Config.Quorum == nil || !c.Config.Quorum.AutoJoin || len(c.Config.Voters) < 2 {
+		return nil
+	}
+	for {
+		attempt, cancel := context.WithTimeout(ctx, waitLogInterval)
+		err := awaitHealth(attempt, c.Config.Quorum.Node, "/readyz")
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		c.Logger.Warn("waiting for this container's quorum node to vote", "error", err)
+	}
 }
 
 // announce waits until all roles are ready, then calls OnReady.

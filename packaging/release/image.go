@@ -21,8 +21,7 @@ import (
 const (
 	// imageName starts with localhost, so that an engine never pulls an unrelated "skiff" from a public registry.
 	imageName = "localhost/skiff:latest"
-	// imageUID is the user id of the image, the same as in Bitnami's images. Data directories are also writable for
-	// group 0, which platforms with random user ids use.
+	// imageUID is the user id of the image, the same as in Bitnami's images.
 	imageUID = 1001
 )
 
@@ -35,11 +34,15 @@ var imageFiles = []entry{
 	{name: "usr/bin/env", mode: 0o777, link: "/bin/busybox"},
 	{name: "usr/share/doc/skiff/LICENSE", mode: 0o644, source: "../LICENSE"},
 	{name: "tmp/", mode: 0o1777},
-	// A new volume inherits the owner of the directory that it is mounted on.
-	{name: "var/lib/skiff/", mode: 0o770, uid: imageUID},
-	{name: "var/lib/kafka/data/", mode: 0o770, uid: imageUID},
-	{name: "bitnami/kafka/", mode: 0o770, uid: imageUID},
-	{name: "bitnami/kafka/data/", mode: 0o770, uid: imageUID},
+	// A new volume inherits the mode of the directory that it is mounted on. Any user may create the private subdirectories.
+	{name: "var/lib/skiff/", mode: 0o1777, uid: imageUID},
+	{name: "var/lib/kafka/", mode: 0o1777, uid: imageUID},
+	{name: "var/lib/kafka/data/", mode: 0o1777, uid: imageUID},
+	{name: "var/log/kafka/", mode: 0o1777, uid: imageUID},
+	{name: "bitnami/kafka/", mode: 0o1777, uid: imageUID},
+	{name: "bitnami/kafka/data/", mode: 0o1777, uid: imageUID},
+	{name: "tmp/kafka-logs/", mode: 0o1777, uid: imageUID},
+	{name: "tmp/kraft-combined-logs/", mode: 0o1777, uid: imageUID},
 }
 
 func (r *release) imageConfig() v1.Config {

@@ -1,16 +1,20 @@
 package operations
 
 import (
+	"bytes"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/test/harness"
 )
@@ -86,4 +90,41 @@ func TestContainerDoesNotReplaceALostQuorum(t *testing.T) {
 		s.awaitLog("b1", "broker started") // without a quorum
 		s.signal("b1", syscall.SIGTERM)
 	})
+}
+
+// A StatefulSet with emptyDir does this at every update. It goes on as soon as the broker's port accepts a connection.
+func TestRollingRestartOfContainersWithoutVolumes(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("`skiff container` needs Linux")
+	}
+	t.Parallel()
+	s := newSite(t)
+	voters := fmt.Sprintf("KAFKA_CONTROLLER_QUORUM_VOTERS=101@%s,102@%s,103@%s", s.address("c1"), s.address("c2"), s.address("c3"))
+	start := func(n int32) {
+		s.launchContainer(fmt.Sprint("c", n), 100+n, []string{"controller", "broker"}, voters, "CLUSTER_ID=my_test_cluster", "SKIFF_INITIAL_USERS=SCRAM-SHA-512 ann secret")
+	}
+	for n := range int32(3) {
+		start(n + 1)
+	}
+	s.awaitVoters("c1", "c2", "c3")
+	for _, n := range []int32{3, 1} {
+		name := fmt.Sprint("c", n)
+		s.awaitLog(name, "container ready")
+		s.signal(name, syscall.SIGTERM)
+		s.must(os.RemoveAll(s.machines[name].data))
+		start(n)
+		harness.Eventually(t, patience, name+" passes a TCP probe", func() error {
+			conn, err := net.Dial("tcp", s.address(name+"broker"))
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		})
+		st, err := s.status(name)
+		if !slices.ContainsFunc(st.GetVoters(), func(v *quorumv1.Voter) bool { return bytes.Equal(v.GetDirectoryId(), st.GetDirectoryId()) }) {
+			t.Fatalf("the probe of %s passed before its quorum node was a voter: %s, %v", name, st.GetNotReadyReason(), err)
+		}
+		s.awaitLog(name, "SCRAM user exists") // so the metadata has survived
+	}
+	s.awaitVoters("c1", "c2", "c3")
 }

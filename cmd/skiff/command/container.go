@@ -2,15 +2,21 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
+	"slices"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/console/login"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 func containerCommand() *cobra.Command {
@@ -48,12 +54,44 @@ To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 				fields = []any{"advertised_listeners", fmt.Sprint(c.Config.Broker.Advertised)}
 			}
 			c.OnReady = func() { c.Logger.Info(readyMessage, fields...) }
+			c.Prepare = func(ctx context.Context, quorum *client.Client) error {
+				return createUsers(ctx, quorum, c.Config.Users, c.Logger)
+			}
 			return c.Run(ctx, abort)
 		},
 	}
 	cmd.Flags().BoolVar(&c.NoInit, "no-init", false, "do not initialise a new quorum; use this to restore a snapshot")
 	cmd.Flags().StringVar(&readyMessage, "ready-message", "container ready", "`TEXT` to log when all roles are ready")
 	return cmd
+}
+
+// createUsers creates the SCRAM credentials that are missing. It keeps the others, so that a restart never undoes a change of
+// a password.
+func createUsers(ctx context.Context, quorum *client.Client, users []config.ScramUser, logger hclog.Logger) error {
+	const verb = "create the SCRAM users"
+	for _, user := range users {
+		existing, err := quorum.ListScramCredentials(ctx, &controllerv1.ListScramCredentialsRequest{Names: []string{user.User}})
+		if err != nil {
+			return advice.QuorumError(verb, err)
+		}
+		if slices.ContainsFunc(existing.GetCredentials(), func(c *controllerv1.ScramCredentialInfo) bool { return c.GetMechanism() == int32(user.Mechanism) }) {
+			logger.Info("SCRAM user exists and keeps its password", "user", user.User, "mechanism", user.Mechanism, "fix", "to change it, run `skiff user set`")
+			continue
+		}
+		u, err := upsertion(user.User, user.Mechanism, scramIterations, string(user.Password))
+		if err != nil {
+			return err
+		}
+		out, err := alterScram(ctx, quorum, []*controllerv1.AlterScramCredentialsRequest{{Upsertions: []*controllerv1.ScramUpsertion{u}}}, false)
+		if err != nil {
+			return advice.QuorumError(verb, err)
+		}
+		if err := out.failed(verb); err != nil {
+			return err
+		}
+		logger.Info("SCRAM user created", "user", user.User, "mechanism", user.Mechanism)
+	}
+	return nil
 }
 
 // containerConsoleAddress returns "" unless the console has a password. A published port reaches the container from
@@ -71,7 +109,7 @@ func inContainerImage() bool { return os.Getenv("SKIFF_CONTAINER") != "" }
 
 // containerAddresses returns the addresses of the quorum that this container belongs to.
 func containerAddresses() (addresses, error) {
-	c, err := config.LoadContainer("/", os.Environ())
+	c, err := config.LoadRunningContainer("/", os.Environ())
 	if err != nil {
 		return addresses{}, err
 	}

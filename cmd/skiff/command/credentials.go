@@ -35,7 +35,7 @@ func (f *finder) credentials() (*config.Client, error) {
 	if !inContainerImage() || f.onlyBrokers() || f.profile != "" {
 		return &config.Client{}, nil
 	}
-	c, err := config.LoadContainer("/", os.Environ())
+	c, err := config.LoadRunningContainer("/", os.Environ())
 	if err != nil {
 		return &config.Client{}, nil // the image can also run only the tool; find reports the error if it matters
 	}

@@ -33,7 +33,7 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defaultAdmins, defaultControllers := !cmd.Flags().Changed("admin"), !cmd.Flags().Changed("controllers")
 			if inContainerImage() && (defaultAdmins || defaultControllers) {
-				c, err := config.LoadContainer("/", os.Environ())
+				c, err := config.LoadRunningContainer("/", os.Environ())
 				if err != nil {
 					return err
 				}

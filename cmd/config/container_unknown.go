@@ -1,0 +1,95 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/agnivade/levenshtein"
+
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// admissionKeys decide which clients are admitted. Without one of them the broker is open, so even a loose match is an error.
+var admissionKeys = []string{"authorizer.class.name", "allow.everyone.if.no.acl.found", "listener.security.protocol.map", "ssl.client.auth"}
+
+// protectingKey matches the other keys that protect the cluster or its data. Only a typo of one of them is an error.
+var protectingKey = regexp.MustCompile(`^((ssl|sasl|tls|security|authorizer|create\.topic\.policy|log\.flush\.interval)\..*|` +
+	`super\.users|node\.identity|controller\.tls|admin\.(tls|token)|listeners|process\.roles|controller\.quorum\.(voters|bootstrap\.servers)|` +
+	`log\.dirs|log\.retention\.(ms|minutes|hours|bytes)|log\.cleanup\.policy|min\.insync\.replicas|.*\.replication\.factor|.*\.min\.isr|` +
+	`unclean\.leader\.election\.enable|delete\.topic\.enable)$`)
+
+// typoEditsMax is the largest edit distance that counts as a typo. Two edits cover swapped letters.
+const typoEditsMax = 2
+
+// misspeltProtection returns the protecting key that an unknown setting is close to, or "".
+func misspeltProtection(s Setting) string {
+	name := strings.TrimSuffix(s.Key, secretFileSuffix)
+	names := []string{name}
+	for rest, more := strings.CutPrefix(name, listenerPrefix); more; { // the length of the listener's name is unknown
+		_, rest, more = strings.Cut(rest, ".")
+		names = append(names, rest)
+	}
+	candidates := []string{"zookeeper.connect"}
+	for _, p := range protections {
+		candidates = append(candidates, p.key)
+	}
+	for _, k := range keys {
+		// KAFKA_DELETE_TOPICS_ENABLE=true is widely copied, and asks for no protection.
+		if protectingKey.MatchString(k.Name) && (k.Name != "delete.topic.enable" || !strings.EqualFold(s.Value, "true")) {
+			candidates = append(candidates, k.Name)
+		}
+	}
+	for _, name := range names {
+		if key := closest(name, typoEditsMax, slices.Values(candidates)); key != "" {
+			return key
+		}
+		for _, key := range admissionKeys {
+			if strings.HasPrefix(name, key) || levenshtein.ComputeDistance(name, key) <= len(key)/3 {
+				return key
+			}
+		}
+	}
+	return ""
+}
+
+// dropUnknown removes the settings that Kafka would ignore too, and lists them in a warning. Real files carry client keys, topic
+// keys and leftovers of other images. Unknown SKIFF_ variables stay, so that loadRoles rejects them.
+func (l *containerLoader) dropUnknown() error {
+	var unknown []string
+	var unneeded []Setting
+	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
+		s := l.settings[name]
+		switch {
+		case scriptKeys.MatchString(name):
+			unneeded = append(unneeded, s)
+		case knownInContainer(name) || knownInContainer(strings.TrimSuffix(name, secretFileSuffix)) || strings.HasPrefix(s.Source.Name, "SKIFF_"):
+			continue
+		case s.Source.Kind == SourceFile && base64Line.MatchString(name): // it may be part of a private key, and must not be printed
+			continue
+		default:
+			if key := misspeltProtection(s); key != "" && !strings.EqualFold(l.value(unenforced), "accept") {
+				return exit.Usage("did you mean "+key+"? Correct or remove it",
+					"configuration: unknown key %q (%s) is close to a key that protects the cluster", name, s.Source)
+			}
+			unknown = append(unknown, formatSettings([]Setting{s})+suggestion(name))
+		}
+		delete(l.settings, name)
+	}
+	if unknown != nil {
+		l.warn("these settings are ignored because they match no config key: " + strings.Join(unknown, ", "))
+	}
+	if unneeded != nil {
+		l.warn("these variables are ignored because no listener needs them: " + formatSettings(unneeded))
+	}
+	return nil
+}
+
+func suggestion(name string) string {
+	if key := nearest(roleBoth, name); key != "" {
+		return fmt.Sprintf(" (did you mean %s?)", key)
+	}
+	return ""
+}
