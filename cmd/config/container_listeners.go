@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -43,7 +44,21 @@ func (l *containerLoader) resolveAddresses() (err error) {
 		}
 	}
 	l.setListeners("listeners", listeners)
+	l.separateAdminPorts()
 	return nil
+}
+
+// separateAdminPorts gives each node its own loopback address for the admin ports, if it finds another container's quorum node on
+// loopback. Such containers share a network, as with network_mode: host, so the default addresses would collide.
+func (l *containerLoader) separateAdminPorts() {
+	id, err := strconv.ParseUint(l.value("node.id"), 10, 16)
+	_, given := l.settings["admin.listeners"]
+	alone := l.roles&RoleQuorum != 0 && len(l.result.Voters) == 1
+	if err != nil || given || alone || !slices.ContainsFunc(slices.Collect(maps.Values(l.result.Voters)), loopback) {
+		return
+	}
+	host := net.IPv4(127, 1, byte(id>>8), byte(id)).String()
+	l.set("admin.listeners", map[Role]string{RoleQuorum: host + ":9644", RoleBroker: host + ":9645", roleBoth: host + ":9644," + host + ":9645"}[l.roles])
 }
 
 // listeners returns the value of listeners or advertised.listeners. It is empty if the value is invalid, which loadRoles reports.

@@ -66,6 +66,10 @@ func (l *containerLoader) resolveSASL() error {
 	if c.path = cmp.Or(jaasFile(l.environ), l.bitnamiFile("kafka_jaas.conf")); c.clients != nil || l.bitnamiFile("kafka_jaas.conf") != "" {
 		l.setDefault("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512") // Bitnami's default
 	}
+	if c.path != "" && c.clients != nil && !pathExists(c.path) { // Bitnami's image then uses the variables too
+		l.warn("the JAAS file " + c.path + " does not exist, so the users come from KAFKA_CLIENT_USERS")
+		c.path = ""
+	}
 	for _, listener := range listeners {
 		for _, mechanism := range l.mechanisms(listener.Name) {
 			if err := l.resolveLogin(&c, listener.Name, mechanism); err != nil {

@@ -44,6 +44,9 @@ func (l *containerLoader) readMountedFile() error {
 			l.mounts = append(l.mounts, fields[1])
 		}
 	}
+	if scripts, _ := filepath.Glob(filepath.Join(l.root, "docker-entrypoint-initdb.d/*.sh")); scripts != nil { // the pattern is valid
+		l.warn("the scripts in /docker-entrypoint-initdb.d are not run; run them in a second container")
+	}
 	hasRoles := slices.ContainsFunc(containerVariables(l.environ), func(v variable) bool { return v.suffix == "PROCESS_ROLES" })
 	for _, dir := range configDirectories {
 		path := filepath.Join(l.root, dir, "server.properties")
