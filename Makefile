@@ -125,7 +125,7 @@ lint: tools ## run the linters, and check that the schema can still read existin
 generate: tools ## generate Go from the schema and docs/reference from the code; format; tidy go.mod
 	buf format -w
 	buf generate --template proto/buf.gen.yaml
-	CGO_ENABLED=0 go test -trimpath -tags invariants -run '^TestReferenceOf' ./cmd/config ./cmd/daemon ./cmd/skiff/command ./test/monitoring -rewrite
+	CGO_ENABLED=0 go test -trimpath -tags invariants -run '^TestReferenceOf' ./cmd/config ./cmd/daemon ./cmd/skiff/command ./test/monitoring ./test/helm -rewrite
 	golangci-lint fmt ./...
 	go mod tidy
 

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -25,7 +24,7 @@ type Input struct {
 	Env []string
 	// Flags are the settings of the command line.
 	Flags []Setting
-	// Hostname returns the host to advertise if none is configured. If it is nil, os.Hostname is used.
+	// Hostname returns the host to advertise if none is configured. If it is nil, this machine's name is used.
 	Hostname func() (string, error)
 }
 
@@ -61,7 +60,7 @@ type Values struct {
 func Load(role Role, in Input) (*Values, error) {
 	v := &Values{role: role, values: make(map[string]Value), scoped: make(map[string]string), hostname: in.Hostname}
 	if v.hostname == nil {
-		v.hostname = os.Hostname
+		v.hostname = defaultHostname
 	}
 	for _, k := range Keys(role) {
 		v.values[k.Name] = Value{Key: k, Text: k.defaultFor(role)}

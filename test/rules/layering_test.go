@@ -136,6 +136,7 @@ var layers = []string{
 	"test/monitoring",
 	"test/programs",
 	"test/console",
+	"test/helm",
 	"test/kubernetes",
 	"test/rules",
 }

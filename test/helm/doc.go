@@ -1,0 +1,2 @@
+// Package helm checks what the Helm chart renders, with a pinned helm and without a Kubernetes cluster.
+package helm
