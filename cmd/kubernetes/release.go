@@ -106,8 +106,8 @@ func (r *Release) readRecord(ctx context.Context) (map[string]string, error) {
 	return nil, nil
 }
 
-// Rack returns the broker configuration that makes a label of a Kubernetes node the rack. It is empty if the node
-// lacks the label.
+// Rack returns the broker configuration that makes a label of a Kubernetes node the rack. If the node lacks the
+// label, the rack is empty.
 func (r *Release) Rack(ctx context.Context, node, label string) (string, error) {
 	var found object[string]
 	if err := r.API.get(ctx, "/api/v1/nodes/"+node, &found); err != nil {
@@ -116,7 +116,7 @@ func (r *Release) Rack(ctx context.Context, node, label string) (string, error) 
 	rack := found.Metadata.Labels[label]
 	if rack == "" {
 		r.Logger.Warn("the broker has no rack, because its node lacks the label", "node", node, "label", label)
-		return "", nil
+		return "broker.rack=\n", nil // a broker refuses a file without keys
 	}
 	return "broker.rack=" + rack + "\nreplica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n", nil
 }

@@ -267,7 +267,7 @@ func TestRackIsTheLabelOfTheNode(t *testing.T) {
 		w.must(err)
 		got[label], _, _ = strings.Cut(settings, "\n")
 	}
-	if want := map[string]string{"zone": "broker.rack=a", "other": ""}; !maps.Equal(got, want) {
+	if want := map[string]string{"zone": "broker.rack=a", "other": "broker.rack="}; !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -252,6 +252,7 @@ func (o *operator) moveQuorum() {
 func (o *operator) joinAndMove() {
 	o.quorumSettings = []string{"controller.quorum.auto.join.enable=true", "refusal.stay=true"}
 	o.addQuorum()
+	o.expect(o.run("skiff quorum apply --no-init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093 # exit code 78"), "--no-init forbids")
 	o.follow("Kubernetes")
 	o.awaitVoters("c1", "c2", "c3")
 	o.loseDisk("c2")
