@@ -10,6 +10,7 @@ import (
 	"io"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/internal/principal"
@@ -34,6 +35,8 @@ type credentials struct {
 	cas    []*x509.Certificate
 	roots  *x509.CertPool // nil selects the system's roots
 	status Status
+	// skipped has the certificates in the files that are not used.
+	skipped []skippedCertificate
 }
 
 // load decodes the files and checks that they are usable now.
@@ -43,12 +46,12 @@ func (c *Config) load(f files) (*credentials, error) {
 	if err := cmp.Or(key.decode([]byte(f.key)), chain.decode([]byte(f.chain)), trust.decode([]byte(f.trust))); err != nil {
 		return nil, err
 	}
-	loaded := &credentials{files: f, cas: trust.certificates}
+	loaded := &credentials{files: f, cas: trust.certificates, skipped: slices.Concat(key.skipped, chain.skipped, trust.skipped)}
 	switch {
 	case len(loaded.cas) > 0:
 		loaded.roots = poolOf(loaded.cas)
 	case c.Trust.IsSet():
-		return nil, fmt.Errorf("%s contains no CA certificate", c.Trust)
+		return nil, trust.explainMissing(fmt.Errorf("%s contains no CA certificate", c.Trust))
 	case c.ClientAuth != tls.NoClientCert:
 		return nil, errors.New("client certificates cannot be checked without a CA; set tls.ca.file or ssl.truststore.location")
 	}
@@ -57,13 +60,13 @@ func (c *Config) load(f files) (*credentials, error) {
 		return loaded, nil
 	}
 	if len(key.keys) != 1 {
-		return nil, fmt.Errorf("%s contains %d private keys, want 1", c.Key, len(key.keys))
+		return nil, fmt.Errorf("%s contains %d private keys, want 1; `keytool -importkeystore -srcalias ALIAS` copies one key of a store", c.Key, len(key.keys))
 	}
 	if !c.Chain.IsSet() {
 		chain = key
 	}
 	if !loaded.setPair(key.keys[0], chain.certificates) {
-		return nil, fmt.Errorf("no certificate in %s belongs to the key in %s", chain.source, c.Key)
+		return nil, chain.explainMissing(fmt.Errorf("no certificate in %s belongs to the key in %s", chain.source, c.Key))
 	}
 	var err error
 	loaded.nodes, err = principal.NodesOf(loaded.pair.Leaf)
@@ -74,8 +77,8 @@ func (c *Config) load(f files) (*credentials, error) {
 	return loaded, nil
 }
 
-// setPair finds the certificate of the key, and reports whether there is one. Java's stores have no fixed order, and
-// often contain the CA twice.
+// setPair finds the certificate of the key and its issuers, and reports whether there is one. Java's stores have no fixed
+// order, often contain the CA twice, and may contain unrelated CAs.
 func (c *credentials) setPair(key any, certificates []*x509.Certificate) bool {
 	signer, ok := key.(crypto.Signer)
 	leaf := slices.IndexFunc(certificates, func(certificate *x509.Certificate) bool {
@@ -86,10 +89,14 @@ func (c *credentials) setPair(key any, certificates []*x509.Certificate) bool {
 		return false
 	}
 	c.pair = tls.Certificate{PrivateKey: newBoundedSigner(signer), Leaf: certificates[leaf]}
-	for _, certificate := range slices.Concat(certificates[leaf:], certificates[:leaf]) {
-		if !slices.ContainsFunc(c.chain, certificate.Equal) {
-			c.chain = append(c.chain, certificate)
-			c.pair.Certificate = append(c.pair.Certificate, certificate.Raw)
+	c.chain = []*x509.Certificate{c.pair.Leaf}
+	for i := 0; i < len(c.chain); i++ {
+		c.pair.Certificate = append(c.pair.Certificate, c.chain[i].Raw)
+		issuer := c.chain[i].Issuer.String() // the same name can have several encodings
+		for _, certificate := range certificates {
+			if strings.EqualFold(certificate.Subject.String(), issuer) && !slices.ContainsFunc(c.chain, certificate.Equal) {
+				c.chain = append(c.chain, certificate)
+			}
 		}
 	}
 	return true

@@ -3,18 +3,21 @@ package tlsfiles
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha1"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
-	"github.com/youmark/pkcs8"
-	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/skiffmq/skiff/internal/principal"
 )
 
 // fileBytesMax bounds the size of a key or certificate file. A bundle of all public CAs has about 200 KB.
@@ -58,10 +61,18 @@ type decoder struct {
 
 	keys         []any
 	certificates []*x509.Certificate
+	// skipped has the certificates that Go cannot use. One of them in a bundle must not disable the other CAs.
+	skipped []skippedCertificate
 }
 
-// jksMagic starts a JKS file. A PKCS12 file starts with the tag of an ASN.1 SEQUENCE.
-const jksMagic, pkcs12Magic = "\xfe\xed\xfe\xed", "\x30"
+type skippedCertificate struct {
+	source  Source
+	subject string
+	reason  error
+}
+
+// The first bytes of Java's stores. A PKCS12 file starts with the tag of an ASN.1 SEQUENCE.
+const jksMagic, jceksMagic, pkcs12Magic = "\xfe\xed\xfe\xed", "\xce\xce\xce\xce", "\x30"
 
 func (d *decoder) decode(data []byte) (err error) {
 	switch {
@@ -72,6 +83,8 @@ func (d *decoder) decode(data []byte) (err error) {
 		err = d.withFix(d.decodeJKS(data))
 	case bytes.HasPrefix(data, []byte(pkcs12Magic)):
 		err = d.withFix(d.decodePKCS12(data))
+	case bytes.HasPrefix(data, []byte(jceksMagic)):
+		err = fmt.Errorf("the format JCEKS is not supported; convert it: keytool -importkeystore -srckeystore %s -destkeystore new.p12", d.source)
 	default:
 		err = errors.New("the format is not PEM, PKCS12 or JKS")
 	}
@@ -121,12 +134,36 @@ func (d *decoder) decodePEM(text string) error {
 	return nil
 }
 
+// addCertificate skips a certificate that Go refuses, for example for a negative serial number. Damage is an error.
 func (d *decoder) addCertificate(der []byte) error {
-	certificate, err := x509.ParseCertificate(der)
-	if err == nil {
+	certificate, reason := x509.ParseCertificate(der)
+	if reason == nil {
 		d.certificates = append(d.certificates, certificate)
+		return nil
 	}
-	return err
+	var outline struct {
+		Signed struct {
+			Version                                      int `asn1:"optional,explicit,tag:0"`
+			Serial, Algorithm, Issuer, Validity, Subject asn1.RawValue
+		}
+	}
+	if unmarshal(der, &outline) != nil {
+		return reason
+	}
+	subject, err := principal.DistinguishedName(outline.Signed.Subject.FullBytes)
+	if err != nil {
+		return reason
+	}
+	d.skipped = append(d.skipped, skippedCertificate{d.source, subject, reason})
+	return nil
+}
+
+// explainMissing adds the first skipped certificate to an error, because it may be the missing one.
+func (d *decoder) explainMissing(err error) error {
+	if len(d.skipped) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w; the certificate %q cannot be used: %w", err, d.skipped[0].subject, d.skipped[0].reason)
 }
 
 func (d *decoder) addKey(kind string, der []byte) (err error) {
@@ -137,7 +174,7 @@ func (d *decoder) addKey(kind string, der []byte) (err error) {
 	case "EC PRIVATE KEY":
 		key, err = x509.ParseECPrivateKey(der)
 	case "ENCRYPTED PRIVATE KEY":
-		if key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(d.keyPassword)); err != nil {
+		if key, err = decryptKey(der, d.keyPassword); err != nil {
 			err = fmt.Errorf("%w; check ssl.key.password, or remove the password: openssl pkcs8 -in OLD -out NEW", err)
 		}
 	default:
@@ -149,19 +186,13 @@ func (d *decoder) addKey(kind string, der []byte) (err error) {
 	return err
 }
 
-func (d *decoder) decodePKCS12(data []byte) (err error) {
-	if !d.wantKey {
-		d.certificates, err = pkcs12.DecodeTrustStore(data, d.source.Password)
-		return err
-	}
-	key, first, others, err := pkcs12.DecodeChain(data, d.source.Password)
-	if err == nil {
-		d.keys, d.certificates = []any{key}, append([]*x509.Certificate{first}, others...)
-	}
-	return err
-}
-
 func (d *decoder) decodeJKS(data []byte) error {
+	if d.source.Password == "" && len(data) > sha1.Size {
+		// Without a password Java does not verify the checksum at the end. The library always does, so it gets a valid one.
+		content := data[:len(data)-sha1.Size]
+		sum := sha1.Sum(slices.Concat([]byte("Mighty Aphrodite"), content))
+		data = slices.Concat(content, sum[:])
+	}
 	store := keystore.New(keystore.WithOrderedAliases())
 	if err := store.Load(bytes.NewReader(data), []byte(d.source.Password)); err != nil {
 		return err
@@ -182,6 +213,12 @@ func (d *decoder) addEntry(store keystore.KeyStore, alias string) error {
 			return err
 		}
 		return d.addCertificate(entry.Certificate.Content)
+	case !d.wantKey && store.IsPrivateKeyEntry(alias): // Java trusts the certificate of a key, but not its CAs
+		chain, err := store.GetPrivateKeyEntryCertificateChain(alias)
+		if err != nil || len(chain) == 0 {
+			return err
+		}
+		return d.addCertificate(chain[0].Content)
 	case d.wantKey && store.IsPrivateKeyEntry(alias):
 		entry, err := store.GetPrivateKeyEntry(alias, []byte(d.keyPassword))
 		if err != nil {

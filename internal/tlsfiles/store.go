@@ -61,7 +61,14 @@ func Open(config Config, logger hclog.Logger) (*Store, error) {
 		return nil, err
 	}
 	s.current.Store(loaded)
+	s.logSkipped(loaded)
 	return s, nil
+}
+
+func (s *Store) logSkipped(loaded *credentials) {
+	for _, c := range loaded.skipped {
+		s.logger.Warn("certificate skipped", "file", c.source.String(), "subject", c.subject, "reason", c.reason)
+	}
 }
 
 // Optional returns [Config.Optional].
@@ -153,6 +160,7 @@ func (s *Store) Reload() error {
 	if !s.current.CompareAndSwap(old, next) {
 		return nil // a concurrent call was faster
 	}
+	s.logSkipped(next)
 	closed := 0
 	if f.trust != old.files.trust {
 		closed = s.closeUnverified(next)
