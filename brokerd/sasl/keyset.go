@@ -3,13 +3,13 @@ package sasl
 import (
 	"cmp"
 	"context"
-	"crypto/rsa"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,15 +28,19 @@ const (
 	unknownKeyInterval = time.Minute
 	// keyIDBytesMax is the longest unknown key id that is worth a fetch.
 	keyIDBytesMax = 1 << 10
-	// rsaBitsMin is the smallest RSA key that RFC 7518 allows.
-	rsaBitsMin = 2048
+	// skippedKeysMax bounds the log lines about one key set.
+	skippedKeysMax = 32
 )
 
 // keySet caches the signing keys of an identity provider. It keeps the last keys while the provider is unreachable.
 type keySet struct {
 	config OAuthConfig
 	client *http.Client
-	logger loglimit.Logger
+	logger hclog.Logger
+	// limited is for failures, which repeat.
+	limited loglimit.Logger
+	// skipped has the unusable keys of the last fetch, so that each is logged once. Only run uses it.
+	skipped []skippedKey
 	// wake asks run to fetch now.
 	wake chan struct{}
 
@@ -51,6 +55,8 @@ type keySet struct {
 	lastWake time.Time
 }
 
+type skippedKey struct{ id, reason string }
+
 func newKeySet(config OAuthConfig, logger hclog.Logger) *keySet {
 	client := &http.Client{
 		Timeout:   keyFetchTimeout,
@@ -58,7 +64,7 @@ func newKeySet(config OAuthConfig, logger hclog.Logger) *keySet {
 		// A redirect could lead from https to http.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	return &keySet{config: config, client: client, logger: loglimit.New(logger, time.Minute), wake: make(chan struct{}, 1), fetching: make(chan struct{})}
+	return &keySet{config: config, client: client, logger: logger, limited: loglimit.New(logger, time.Minute), wake: make(chan struct{}, 1), fetching: make(chan struct{})}
 }
 
 // run fetches the keys until ctx is done.
@@ -69,7 +75,7 @@ func (s *keySet) run(ctx context.Context) {
 		if err := s.refresh(ctx); err == nil {
 			retry = s.config.RetryMin
 		} else if ctx.Err() == nil {
-			s.logger.Warn("cannot fetch the signing keys for OAUTHBEARER", "url", s.config.KeysURL.Redacted(), "error", err)
+			s.limited.Warn("cannot fetch the signing keys for OAUTHBEARER", "url", s.config.KeysURL.Redacted(), "error", err)
 			wait, retry = retry, min(2*retry, s.config.RetryMax)
 		}
 		select {
@@ -160,24 +166,34 @@ func (s *keySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
 	if err := json.NewDecoder(io.LimitReader(body, keySetBytesMax)).Decode(&set); err != nil {
 		return nil, fmt.Errorf("decode the key set: %w", err)
 	}
-	var keys []jose.JSONWebKey
-	for _, raw := range set.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(raw) == nil && canVerify(key) {
-			keys = append(keys, key)
+	keys, skipped := parseKeys(set.Keys)
+	for _, key := range skipped {
+		if !slices.Contains(s.skipped, key) {
+			s.logger.Warn("signing key for OAUTHBEARER skipped", "url", s.config.KeysURL.Redacted(), "key_id", key.id, "reason", key.reason)
 		}
 	}
+	s.skipped = skipped
 	if len(keys) == 0 {
 		return nil, errors.New("the key set has no public signing key")
 	}
 	return keys, nil
 }
 
-func canVerify(key jose.JSONWebKey) bool {
-	if public, ok := key.Key.(*rsa.PublicKey); ok && public.N.BitLen() < rsaBitsMin {
-		return false
+func parseKeys(list []json.RawMessage) (keys []jose.JSONWebKey, skipped []skippedKey) {
+	for _, raw := range list {
+		var published publishedKey
+		malformed := json.Unmarshal(raw, &published) // reads the other members after one of a wrong type
+		if !published.signs() {
+			continue
+		}
+		key, err := published.parse()
+		if err = cmp.Or(malformed, err); err == nil {
+			keys = append(keys, key)
+		} else if len(skipped) < skippedKeysMax {
+			skipped = append(skipped, skippedKey{fmt.Sprintf("%.200s", published.ID), fmt.Sprintf("%.200s", err)})
+		}
 	}
-	return key.IsPublic() && cmp.Or(key.Use, "sig") == "sig"
+	return keys, skipped
 }
 
 func (s *keySet) open(ctx context.Context) (io.ReadCloser, error) {
