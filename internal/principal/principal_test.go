@@ -43,7 +43,7 @@ func TestNamesAndRulesEqualKafkas(t *testing.T) {
 }
 
 func TestInvalidRulesAreRejected(t *testing.T) {
-	for _, text := range []string{"default", "DEFAULT/L", "RULE:a/b", "RULE:a/b/LU", "RULE:(?!admin).*/x/", "RULE:a)(b/x/", "RULE:a/$/", "RULE:a/${b}/"} {
+	for _, text := range []string{"default", "DEFAULT/L", "RULE:a/b", "RULE:a/b/LU", "RULE:(?!admin).*/x/", "RULE:a)(b/x/", "RULE:a/$/", "RULE:a/${b}/", "RULE:[a-z&&b]/x/", "RULE:[a[b]]/x/"} {
 		if _, err := ParseRules(text); err == nil {
 			t.Errorf("%q was accepted", text)
 		}

@@ -41,12 +41,15 @@ func ParseRules(text string) (Rules, error) {
 }
 
 func (r *rule) compile(pattern, replacement string) (err error) {
+	if pattern, err = translatePattern(pattern); err != nil {
+		return err
+	}
 	// The bare pattern is checked first, because "a)(b" would become valid inside parentheses.
 	if _, err = regexp.Compile(pattern); err == nil {
 		r.whole, err = regexp.Compile(`\A(?:` + pattern + `)\z`)
 	}
 	if err != nil {
-		return fmt.Errorf("%w (patterns are RE2, which has no look-ahead, look-behind or back references)", err)
+		return fmt.Errorf("%w (patterns are RE2, which lacks look-ahead, look-behind, back references, possessive quantifiers and some of Java's class names)", err)
 	}
 	r.template = replacementPart.ReplaceAllStringFunc(replacement, func(part string) string {
 		translated, invalid := r.translate(part)
