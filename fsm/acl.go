@@ -20,7 +20,7 @@ type ACL struct {
 	ResourceType int32
 	ResourceName string
 	PatternType  int32
-	// Principal includes its type, for example "User:alice". Host is an IP address or "*".
+	// Principal includes its type, for example "User:alice". Host is an IP address, a range such as 10.0.0.0/8, or "*".
 	Principal, Host string
 	Operation       int32
 	Permission      int32

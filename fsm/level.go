@@ -14,7 +14,7 @@ const (
 	Level1 int32 = 1
 	// Level2 adds changes of the quorum's voters, and logins with delegation tokens.
 	Level2 int32 = 2
-	// Level3 adds denied certificates, group configs, the epoch of a partition's latest unclean election, and transactions.
+	// Level3 adds denied certificates, group configs, ACLs for address ranges, the epoch of a partition's latest unclean election, and transactions.
 	Level3 int32 = 3
 	// NewestLevel is the highest level that this build supports.
 	NewestLevel = Level3

@@ -24,7 +24,9 @@ func model(acls []fsm.ACL, c Client, op Operation, r Resource) (allowed, covered
 		}
 		covered = true
 		host, err := netip.ParseAddr(a.Host)
-		if a.Principal != c.Principal && a.Principal != "User:*" || a.Host != "*" && (err != nil || host.Unmap() != c.Address.Unmap()) {
+		hosts, _ := netip.ParsePrefix(a.Host)
+		from := a.Host == "*" || err == nil && host.Unmap() == c.Address.Unmap() || hosts.Contains(c.Address.Unmap())
+		if a.Principal != c.Principal && a.Principal != "User:*" || !from {
 			continue
 		}
 		named := Operation(a.Operation) == op || Operation(a.Operation) == All
@@ -61,7 +63,7 @@ func drawRecords(t *rapid.T, used map[fsm.UUID]bool) (records []*metadatav1.Reco
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: fsm.ACL{
 			ID: id, ResourceType: int32(pick(t, TypeTopic, TypeTopic, TypeGroup, 99)), ResourceName: pick(t, modelNames...),
 			PatternType: pick[int32](t, patternLiteral, patternPrefixed, 99), Principal: pick(t, "User:a", "User:*", "User:ab"),
-			Host:      pick(t, "*", "*", "10.0.0.1", "0:0:0:0:0:0:0:1", "example.com"),
+			Host:      pick(t, "*", "*", "10.0.0.1", "0:0:0:0:0:0:0:1", "example.com", "10.0.0.9/8", "10.0.0.2/31", "11.0.0.0/8", "0.0.0.0/0", "::/0", "::/127", "fd00::/8"),
 			Operation: int32(pick(t, Write, All, Read, Describe, AlterConfigs, Alter, Delete, Create, 99)), Permission: pick[int32](t, permissionAllow, 2),
 		}.Record()}})
 	}

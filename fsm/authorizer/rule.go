@@ -31,15 +31,30 @@ type Client struct {
 	Address netip.Addr
 }
 
+// ParseHost returns the addresses that the host of an ACL names: an IP address, or a range such as 10.0.0.0/8 (KIP-1276).
+// For "*" it returns the zero value.
+func ParseHost(host string) (addresses netip.Prefix, ok bool) {
+	if strings.Contains(host, "/") {
+		addresses, err := netip.ParsePrefix(host)
+		return addresses.Masked(), err == nil && !addresses.Addr().Is4In6() // no client has such an address; see keyOf
+	}
+	// An IPv6 zone such as %eth0 has a meaning on one machine only, and its length is unbounded.
+	address, err := netip.ParseAddr(host)
+	return keyOf(Client{Address: address}).host, host == wildcard || err == nil && address.Zone() == ""
+}
+
 // clientKey orders rules. It starts with a hash of the principal, so that a search does not load the names that it skips.
+// The hosts of a principal go from "*" over ever smaller ranges to single addresses.
 type clientKey struct {
-	hash uint64
-	Client
+	hash      uint64
+	principal string
+	host      netip.Prefix
 }
 
 // keyOf returns the key of a client. It normalises the address, so that ::ffff:10.0.0.1 equals 10.0.0.1.
 func keyOf(c Client) clientKey {
-	return clientKey{xxh3.HashString(c.Principal), Client{c.Principal, c.Address.Unmap().WithZone("")}}
+	address := c.Address.Unmap()
+	return clientKey{xxh3.HashString(c.Principal), c.Principal, netip.PrefixFrom(address, address.BitLen())}
 }
 
 var wildcardKey = keyOf(Client{Principal: wildcardPrincipal})
@@ -48,22 +63,26 @@ func (k *clientKey) compare(other *clientKey) int {
 	if k.hash != other.hash {
 		return cmp.Compare(k.hash, other.hash)
 	}
-	return cmp.Or(strings.Compare(k.Principal, other.Principal), k.Address.Compare(other.Address))
+	return cmp.Or(strings.Compare(k.principal, other.principal), cmp.Compare(k.host.Bits(), other.host.Bits()), k.host.Addr().Compare(other.host.Addr()))
+}
+
+func (k *clientKey) samePrincipal(other *clientKey) bool {
+	return k.hash == other.hash && k.principal == other.principal
 }
 
 // rule is an ACL without its resource pattern.
 type rule struct {
-	// client has the zero Address for the host "*".
+	// client has the zero host for the host "*".
 	client          clientKey
 	allowed, denied Operations
 	id              fsm.UUID
 }
 
 func ruleOf(a fsm.ACL) rule {
-	address, err := netip.ParseAddr(a.Host)
-	r := rule{client: keyOf(Client{a.Principal, address}), id: a.ID}
+	host, ok := ParseHost(a.Host)
+	r := rule{client: clientKey{xxh3.HashString(a.Principal), a.Principal, host}, id: a.ID}
 	switch {
-	case err != nil && a.Host != wildcard:
+	case !ok:
 		// Kafka accepts a host name in an ACL, but compares only IP addresses. Such an ACL matches no client.
 	case a.Permission == permissionAllow:
 		r.allowed = Operation(a.Operation).named()
@@ -87,17 +106,22 @@ func (list rules) edited(added rules, removed map[fsm.UUID]bool) rules {
 	return result
 }
 
-// match adds the rules that match a client to p.
+// match adds the rules that match a client to p. It searches once for each size of range that the principal has.
 func (list rules) match(c clientKey, p *Permissions) {
 	if len(list) == 0 {
 		return
 	}
 	p.covered = true
 	for _, key := range [...]clientKey{c, wildcardKey} {
-		key.Address = netip.Addr{}
-		if rest := list.collect(key, p); len(rest) > 0 && rest[0].client.hash == key.hash { // rules for single hosts follow
-			key.Address = c.Address
-			rest.collect(key, p)
+		key.host = netip.Prefix{}
+		for rest := list.collect(key, p); len(rest) > 0 && rest[0].client.samePrincipal(&key); {
+			bits := rest[0].client.host.Bits()
+			if bits > c.host.Bits() {
+				break // the client has no address, or these are IPv6 ranges
+			}
+			key.host = netip.PrefixFrom(c.host.Addr(), bits).Masked()
+			rest = rest.collect(key, p)
+			rest = rest[sort.Search(len(rest), func(i int) bool { return !rest[i].client.samePrincipal(&key) || rest[i].client.host.Bits() > bits }):]
 		}
 	}
 }

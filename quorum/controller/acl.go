@@ -2,7 +2,6 @@ package controller
 
 import (
 	"cmp"
-	"net/netip"
 	"strings"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -22,7 +21,6 @@ const (
 	aclDeny          = 2
 	aclAllow         = 3
 	clusterResource  = "kafka-cluster"
-	everyHost        = "*"
 	invalidACL       = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST
 	aclConcreteFirst = 2
 )
@@ -40,7 +38,7 @@ func CreateAcls(img *fsm.Image, env *Env, req *controllerv1.CreateAclsRequest) D
 	reply := &controllerv1.CreateAclsResponse{}
 	var records []*metadatav1.Record
 	for _, entry := range req.GetEntries() {
-		a, err := checkACL(entry)
+		a, err := checkACL(img, entry)
 		reply.Results = append(reply.Results, &controllerv1.CreateAclResult{Error: err})
 		if err != nil || there[a] {
 			continue
@@ -60,7 +58,7 @@ func CreateAcls(img *fsm.Image, env *Env, req *controllerv1.CreateAclsRequest) D
 }
 
 // checkACL parses and validates a new entry, like Kafka's AclControlManager and AclApis.
-func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Error) {
+func checkACL(img *fsm.Image, entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Error) {
 	a, err := fsm.ACLFromProto(entry)
 	switch {
 	case err != nil || !a.ID.IsZero():
@@ -81,11 +79,12 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 	if err := checkPrincipalText(a.Principal); err != nil {
 		return a, err
 	}
-	if a.Host != everyHost {
-		// An IPv6 zone such as %eth0 has a meaning on one machine only, and its length is unbounded.
-		if address, err := netip.ParseAddr(a.Host); err != nil || address.Zone() != "" {
-			return a, itemError(invalidACL, "invalid host %.60q; expected an IP address or %s", a.Host, everyHost)
-		}
+	if _, ok := authorizer.ParseHost(a.Host); !ok {
+		return a, itemError(invalidACL, "invalid host %.60q; expected an IP address, a range such as 10.0.0.0/8, or *", a.Host)
+	}
+	// An older build would store a Deny for a range, and not enforce it.
+	if refused := requireLevel(img, fsm.Level3, "an ACL for a range of addresses"); refused != nil && strings.Contains(a.Host, "/") {
+		return a, itemError(refused.Code, "%s", refused.Message)
 	}
 	return a, nil
 }
