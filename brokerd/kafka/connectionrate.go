@@ -10,31 +10,35 @@ import (
 // heldConnectionsMax bounds the connections that are above their IP quota and wait to be closed (I20).
 const heldConnectionsMax = 1000
 
-// newAcceptLimiter returns a limiter for max.connection.creation.rate. 0 means no limit.
-func newAcceptLimiter(perSecond int) *rate.Limiter {
-	if perSecond <= 0 {
-		return rate.NewLimiter(rate.Inf, 0)
+// acceptLimiters returns the limiters for max.connection.creation.rate: the listener's own, and the broker's. As in Kafka,
+// the broker's does not apply to a separate inter-broker listener, so clients cannot delay the connections of followers.
+func (s *Server) acceptLimiters(listener string) (limiters []*rate.Limiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	add := func(name string, perSecond int) {
+		if perSecond <= 0 {
+			return
+		}
+		if l := s.acceptRates[name]; l == nil || l.Burst() != perSecond {
+			s.acceptRates[name] = rate.NewLimiter(rate.Limit(perSecond), perSecond)
+		}
+		limiters = append(limiters, s.acceptRates[name])
 	}
-	return rate.NewLimiter(rate.Limit(perSecond), perSecond)
-}
-
-// acceptLimiters returns the limiters of a listener: its own, and the broker's. As in Kafka, the broker's does not apply
-// to a separate inter-broker listener, so clients cannot delay the connections of followers.
-func (s *Server) acceptLimiters(listener string) []*rate.Limiter {
-	own := newAcceptLimiter(s.limits.Listeners[listener].ConnectionRateMax)
-	if listener == s.config.ProtectedListener {
-		return []*rate.Limiter{own}
+	limits := s.limitsOf(listener)
+	add(listener, limits.listener.ConnectionRateMax)
+	if listener != s.config.ProtectedListener {
+		add("", limits.ConnectionRateMax)
 	}
-	return []*rate.Limiter{own, s.acceptLimiter}
+	return limiters
 }
 
 // accept starts serving a new connection if the connection rates allow it (KIP-612). Above max.connection.creation.rate
 // it blocks, so further connections wait in the kernel's queue.
-func (s *Server) accept(nc net.Conn, listener string, limiters []*rate.Limiter) {
+func (s *Server) accept(nc net.Conn, listener string) {
 	if s.rejectAboveQuota(nc) {
 		return
 	}
-	for _, limiter := range limiters {
+	for _, limiter := range s.acceptLimiters(listener) {
 		if wait := limiter.Reserve().Delay(); wait > 0 {
 			s.throttleLog.Warn("connection delayed by max.connection.creation.rate", "listener", listener, "duration", wait)
 			s.pause(wait)

@@ -8,18 +8,17 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/time/rate"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // servedConnections opens n connections one after another, and returns how many got a response. They stay open.
-func (ts *testServer) servedConnections(t *testing.T, n int, from, listener string, limiters ...*rate.Limiter) (served int) {
+func (ts *testServer) servedConnections(t *testing.T, n int, from, listener string) (served int) {
 	t.Helper()
 	for range n {
 		client, server := net.Pipe()
-		ts.accept(addressed{server, &net.TCPAddr{IP: net.ParseIP(from), Port: 4000}}, listener, limiters)
+		ts.accept(addressed{server, &net.TCPAddr{IP: net.ParseIP(from), Port: 4000}}, listener)
 		c := wire.NewConn(client, wire.Options{ClientID: "tester", Timeout: time.Minute})
 		t.Cleanup(func() { _ = c.Close() })
 		if _, err := c.Request(t.Context(), kmsg.NewPtrApiVersionsRequest()); err == nil {
@@ -53,7 +52,7 @@ func TestConnectionRateDelaysClientsButNotFollowers(t *testing.T) {
 				c.Limits.ConnectionRateMax, c.Limits.Listeners = 2, map[string]ListenerLimits{"SLOW": {ConnectionRateMax: 1}}
 			})
 			begun := time.Now()
-			if n := ts.servedConnections(t, 10, "10.0.0.1", listener, ts.acceptLimiters(listener)...); n != 10 || time.Since(begun) != want {
+			if n := ts.servedConnections(t, 10, "10.0.0.1", listener); n != 10 || time.Since(begun) != want {
 				t.Errorf("%s served %d connections in %s, want 10 in %s", listener, n, time.Since(begun), want)
 			}
 		})

@@ -1,11 +1,13 @@
 package kafka
 
 import (
+	"math"
 	"net/netip"
 	"time"
 )
 
-// Limits bounds the connections, memory and time that peers can use (I20). Zero values select the defaults.
+// Limits bounds the connections, memory and time that peers can use (I20). Zero values select the defaults. Dynamic
+// configs replace the limits of connections.
 type Limits struct {
 	// ConnectionsMax bounds the open connections (max.connections). Further ones are closed immediately. Default
 	// 10,000.
@@ -13,8 +15,8 @@ type Limits struct {
 	// ConnectionsReserved keeps one client from locking out all others, including followers. With the value n, the last
 	// n connections are available only to addresses that have at most n open. Default 0.
 	ConnectionsReserved int
-	// ConnectionsPerAddressMax bounds the connections from one IP address (max.connections.per.ip). Default
-	// ConnectionsMax. A negative value admits only the addresses in ConnectionsByAddress.
+	// ConnectionsPerAddressMax bounds the connections from one IP address (max.connections.per.ip). Default: no
+	// limit. A negative value admits only the addresses in ConnectionsByAddress.
 	ConnectionsPerAddressMax int
 	// ConnectionsByAddress replaces ConnectionsPerAddressMax for some addresses (max.connections.per.ip.overrides).
 	ConnectionsByAddress map[netip.Addr]int
@@ -80,7 +82,7 @@ const slowestBytesPerSecond = 64 << 10
 
 func (l Limits) withDefaults() Limits {
 	setDefault(&l.ConnectionsMax, 10_000)
-	setDefault(&l.ConnectionsPerAddressMax, l.ConnectionsMax)
+	setDefault(&l.ConnectionsPerAddressMax, math.MaxInt32)
 	setDefault(&l.QuotaWindow, time.Second)
 	setDefault(&l.QuotaBurst, 10*time.Second)
 	setDefault(&l.RequestBytesMax, 100<<20)

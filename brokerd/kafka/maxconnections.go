@@ -1,34 +1,103 @@
 package kafka
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+)
 
 // protectedConnectionsMin is the minimum number of connections guaranteed to Config.ProtectedListener. Another
 // broker needs one to follow, and more for transactions. Kafka exempts the listener completely, but clients may be able to reach it too (I20).
 const protectedConnectionsMin = 64
 
+// effectiveLimits are the connection limits of a listener, with the dynamic configs of one image.
+type effectiveLimits struct {
+	Limits
+	listener ListenerLimits
+	image    *fsm.Image
+}
+
+// limitsOf returns the current connection limits of a listener. The caller holds s.mu.
+func (s *Server) limitsOf(listener string) *effectiveLimits {
+	if !s.isOpen() {
+		return &effectiveLimits{Limits: s.limits, listener: s.limits.Listeners[listener]}
+	}
+	img := s.config.Image()
+	if l := s.effective[listener]; l != nil && l.image == img {
+		return l
+	}
+	l := &effectiveLimits{s.limits, s.limits.Listeners[listener], img}
+	for name, limit := range map[string]*int{
+		topicconfig.MaxConnections:            &l.ConnectionsMax,
+		topicconfig.MaxConnectionsPerIP:       &l.ConnectionsPerAddressMax,
+		topicconfig.MaxConnectionCreationRate: &l.ConnectionRateMax,
+
+		topicconfig.ListenerKey(listener, topicconfig.MaxConnections):            &l.listener.ConnectionsMax,
+		topicconfig.ListenerKey(listener, topicconfig.MaxConnectionCreationRate): &l.listener.ConnectionRateMax,
+	} {
+		if v, ok := topicconfig.Dynamic(img, s.config.NodeID, name); ok {
+			*limit = int(v.Number())
+		}
+	}
+	if l.ConnectionsMax != s.limits.ConnectionsMax {
+		l.ConnectionsReserved = 0 // only the default limit has a reserve
+	}
+	if v, ok := topicconfig.Dynamic(img, s.config.NodeID, topicconfig.MaxConnectionsOverrides); ok {
+		l.ConnectionsByAddress, _ = topicconfig.ParseOverrides(v.Value) // Dynamic returns only valid values
+	}
+	s.effective[listener] = l
+	return l
+}
+
+// connCounts counts open connections.
+type connCounts struct {
+	total      int
+	byAddress  map[netip.Addr]int
+	byListener map[string]int
+}
+
+func newConnCounts() connCounts {
+	return connCounts{byAddress: map[netip.Addr]int{}, byListener: map[string]int{}}
+}
+
+// admit counts c in open, or returns the limit that it would exceed. The caller holds s.mu.
+func (s *Server) admit(c *conn, open *connCounts) error {
+	limits := s.limitsOf(c.listener)
+	reserved, listenerMax := limits.ConnectionsReserved, limits.listener.ConnectionsMax
+	protected := c.listener == s.config.ProtectedListener
+	exempt := protected && open.byListener[c.listener] < max(protectedConnectionsMin, limits.ConnectionsMax/16)
+	switch {
+	case !exempt && open.total >= limits.ConnectionsMax:
+		return fmt.Errorf("reached max.connections (%d)", limits.ConnectionsMax)
+	case !exempt && open.total >= limits.ConnectionsMax-reserved && open.byAddress[c.address] > reserved:
+		return fmt.Errorf("nearly reached max.connections (%d), and this address already has %d", limits.ConnectionsMax, open.byAddress[c.address])
+	case listenerMax > 0 && open.byListener[c.listener] >= listenerMax:
+		return fmt.Errorf("reached max.connections of listener %s (%d)", c.listener, listenerMax)
+	case c.address.IsValid() && open.byAddress[c.address] >= limits.connectionsFrom(c.address):
+		return fmt.Errorf("reached max.connections.per.ip (%d)", open.byAddress[c.address])
+	}
+	open.total++
+	open.byAddress[c.address]++
+	open.byListener[c.listener]++
+	return nil
+}
+
 // addConn registers c. It fails during shutdown or at a connection limit.
 func (s *Server) addConn(c *conn) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	reserved := s.limits.ConnectionsReserved
-	protected := c.listener == s.config.ProtectedListener
-	exempt := protected && s.byListener[c.listener] < max(protectedConnectionsMin, s.limits.ConnectionsMax/16)
-	listenerMax := s.limits.Listeners[c.listener].ConnectionsMax
-	switch {
-	case s.draining.Err() != nil:
+	if s.draining.Err() != nil {
 		return ErrServerClosed
-	case !exempt && len(s.conns) >= s.limits.ConnectionsMax:
-		return fmt.Errorf("reached max.connections (%d)", s.limits.ConnectionsMax)
-	case !exempt && len(s.conns) >= s.limits.ConnectionsMax-reserved && s.byAddress[c.address] > reserved:
-		return fmt.Errorf("nearly reached max.connections (%d), and this address already has %d", s.limits.ConnectionsMax, s.byAddress[c.address])
-	case listenerMax > 0 && s.byListener[c.listener] >= listenerMax:
-		return fmt.Errorf("reached max.connections of listener %s (%d)", c.listener, listenerMax)
-	case c.address.IsValid() && s.byAddress[c.address] >= s.limits.connectionsFrom(c.address):
-		return fmt.Errorf("reached max.connections.per.ip (%d)", s.byAddress[c.address])
+	}
+	if err := s.admit(c, &s.open); err != nil {
+		return err
 	}
 	s.conns[c] = struct{}{}
-	s.byAddress[c.address]++
-	s.byListener[c.listener]++
 	s.running.Add(1)
 	return nil
 }
@@ -38,9 +107,29 @@ func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
-	s.byListener[c.listener]--
-	if s.byAddress[c.address]--; s.byAddress[c.address] == 0 {
-		delete(s.byAddress, c.address)
+	s.open.total--
+	s.open.byListener[c.listener]--
+	if s.open.byAddress[c.address]--; s.open.byAddress[c.address] == 0 {
+		delete(s.open.byAddress, c.address)
 	}
 	s.running.Done()
+}
+
+// aboveLimits returns the open connections that the current limits would have refused, each with the reason.
+func (s *Server) aboveLimits() map[*conn]error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	above, open := map[*conn]error{}, newConnCounts()
+	for _, c := range slices.SortedFunc(maps.Keys(s.conns), func(a, b *conn) int { return cmp.Compare(a.number, b.number) }) {
+		if err := s.admit(c, &open); err != nil {
+			above[c] = err
+		}
+	}
+	return above
+}
+
+// reportRefused counts and logs a connection that is closed at a limit.
+func (s *Server) reportRefused(c *conn, reason error) {
+	s.counters.refused.Add(1)
+	s.limited.Warn("connection refused", "client", c.peer(), "reason", reason)
 }

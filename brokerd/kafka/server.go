@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,8 +52,6 @@ type Server struct {
 	// quotas holds the usage of client and IP quotas, and throttleLog reports throttling once a minute.
 	quotas      *quotaBuckets
 	throttleLog loglimit.Logger
-	// acceptLimiter enforces Limits.ConnectionRateMax.
-	acceptLimiter *rate.Limiter
 	// held is a semaphore for connections above their IP quota; see closeAfter.
 	held chan struct{}
 
@@ -81,10 +78,11 @@ type Server struct {
 	mu        sync.Mutex
 	listeners map[net.Listener]struct{}
 	conns     map[*conn]struct{}
-	// byAddress counts the connections of each IP address.
-	byAddress map[netip.Addr]int
-	// byListener counts the connections of each listener.
-	byListener map[string]int
+	open      connCounts
+	// effective caches the result of limitsOf for each listener.
+	effective map[string]*effectiveLimits
+	// acceptRates has the limiters of new connections, by listener. The broker's has the empty name.
+	acceptRates map[string]*rate.Limiter
 	// running counts the connections. Add is called only under mu and before draining.
 	running sync.WaitGroup
 }
@@ -95,19 +93,18 @@ func New(config Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		config:     config,
-		limits:     config.Limits.withDefaults(),
-		logger:     config.Logger,
-		limited:    loglimit.New(config.Logger, time.Second),
-		panics:     loglimit.NewPanics(config.Logger),
-		apis:       allAPIs(),
-		byKey:      map[int16]servedAPI{},
-		listeners:  map[net.Listener]struct{}{},
-		conns:      map[*conn]struct{}{},
-		byAddress:  map[netip.Addr]int{},
-		byListener: map[string]int{},
-		serial:     make(chan struct{}, 1),
-		opened:     make(chan struct{}),
+		config:    config,
+		limits:    config.Limits.withDefaults(),
+		logger:    config.Logger,
+		limited:   loglimit.New(config.Logger, time.Second),
+		panics:    loglimit.NewPanics(config.Logger),
+		apis:      allAPIs(),
+		byKey:     map[int16]servedAPI{},
+		listeners: map[net.Listener]struct{}{},
+		conns:     map[*conn]struct{}{},
+		open:      newConnCounts(),
+		serial:    make(chan struct{}, 1),
+		opened:    make(chan struct{}),
 	}
 	s.counters.apis = make([]apiCounters, len(s.apis))
 	s.counters.traffic.byTopic, s.counters.traffic.free = map[fsm.UUID]*Traffic{}, s.config.Series.WithDefaults().Topics
@@ -121,7 +118,7 @@ func New(config Config) (*Server, error) {
 	s.followerRecords = newBudget(s.limits.AnswerBytesMax / followerPart)
 	s.consumerRecords = newBudget(s.limits.AnswerBytesMax - s.limits.AnswerBytesMax/followerPart)
 	s.quotas, s.throttleLog = newQuotaBuckets(s.limits.QuotaBurst), loglimit.New(config.Logger, time.Minute)
-	s.acceptLimiter = newAcceptLimiter(s.limits.ConnectionRateMax)
+	s.effective, s.acceptRates = map[string]*effectiveLimits{}, map[string]*rate.Limiter{}
 	s.held = make(chan struct{}, min(heldConnectionsMax, s.limits.ConnectionsMax/8))
 	s.secureListeners()
 	s.autoCreate = newAutoCreator(s)
@@ -138,13 +135,13 @@ func (s *Server) Serve(name string, l net.Listener) error {
 		_ = l.Close() // never used
 		return ErrServerClosed
 	}
-	pause, limiters := acceptPauseMin, s.acceptLimiters(name)
+	pause := acceptPauseMin
 	for {
 		nc, err := l.Accept()
 		switch {
 		case err == nil:
 			pause = acceptPauseMin
-			s.accept(nc, name, limiters)
+			s.accept(nc, name)
 		case s.draining.Err() != nil:
 			return ErrServerClosed
 		case errors.Is(err, net.ErrClosed):
@@ -222,8 +219,7 @@ func (s *Server) start(nc net.Conn, listener string) {
 	c.resetOnClose(true)
 	if err := s.addConn(c); err != nil {
 		if s.draining.Err() == nil {
-			s.counters.refused.Add(1)
-			s.limited.Warn("connection refused", "client", c.peer(), "reason", err)
+			s.reportRefused(c, err)
 		}
 		c.close()
 		return

@@ -10,6 +10,11 @@ import "context"
 // fail with the retriable NOT_LEADER_OR_FOLLOWER.
 func (s *Server) Open() {
 	close(s.opened)
+	// Clients return as soon as the port opens, which is before the broker has the dynamic connection limits.
+	for c, reason := range s.aboveLimits() {
+		s.reportRefused(c, reason)
+		_ = c.nc.Close() // its goroutine sees the error
+	}
 }
 
 func (s *Server) isOpen() bool {

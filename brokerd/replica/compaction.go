@@ -61,17 +61,29 @@ func (m *Manager) cleanInterval() time.Duration {
 	return time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 }
 
+// cleanRate returns log.cleaner.io.max.bytes.per.second, which can change while the broker runs.
+func (m *Manager) cleanRate() int64 {
+	if img := m.applied.Load(); img != nil {
+		if v, ok := topicconfig.Dynamic(img, m.cfg.NodeID, topicconfig.CleanerBytesPerSecond); ok {
+			return v.Number()
+		}
+	}
+	return m.cfg.CleanBytesPerSecond
+}
+
 // cleanDirty compacts logs until none is dirty enough. A log with more keys than fit in CleanMemory needs several
 // passes. If a pass fails or makes no progress, the log is skipped until the next call.
 func (m *Manager) cleanDirty(ctx context.Context) {
 	skipped := map[*Partition]bool{}
-	pace := limitRate(ctx, m.cfg.CleanBytesPerSecond)
+	limiter := rate.NewLimiter(rate.Limit(m.cleanRate()), cleanBurstBytes)
+	pace := limitRate(ctx, limiter)
 	for ctx.Err() == nil && m.mayDelete() {
 		p, policy := m.dirtiest(skipped)
 		if p == nil {
 			return
 		}
 		before := p.log.CleanedOffset()
+		limiter.SetLimit(rate.Limit(m.cleanRate()))
 		policy.Pace = func(bytes int64) error {
 			if p.dir.space.exhausted() {
 				return ErrNoSpace // the new segment would take the last free bytes
@@ -160,8 +172,7 @@ func (p *Partition) cleanFailed(err error) error {
 const cleanBurstBytes = 256 << 10
 
 // limitRate returns a function that waits until the given number of bytes may be read or written.
-func limitRate(ctx context.Context, bytesPerSecond int64) func(bytes int64) error {
-	limiter := rate.NewLimiter(rate.Limit(bytesPerSecond), cleanBurstBytes)
+func limitRate(ctx context.Context, limiter *rate.Limiter) func(bytes int64) error {
 	return func(bytes int64) error {
 		for ; bytes > 0; bytes -= cleanBurstBytes { // WaitN rejects more than one burst
 			if err := limiter.WaitN(ctx, int(min(bytes, cleanBurstBytes))); err != nil {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -108,10 +110,22 @@ func TestTruncatingCompactedRecordsRestartsTheLog(t *testing.T) {
 	}
 }
 
+func TestTheCleanersRateIsDynamic(t *testing.T) {
+	s := newTestManager(t)
+	for value, want := range map[string]int64{"1e6": 1_000_000, "1.7976931348623157E308": math.MaxInt64} {
+		s.write(&metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
+			ResourceType: fsm.BrokerResource("").Type, Key: "log.cleaner.io.max.bytes.per.second", Value: proto.String(value),
+		}}})
+		if got := s.cleanRate(); got != want {
+			t.Errorf("%s: the rate is %d", value, got)
+		}
+	}
+}
+
 func TestTheCleanerKeepsItsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		wait, start := limitRate(ctx, 1<<20), time.Now()
+		wait, start := limitRate(ctx, rate.NewLimiter(1<<20, cleanBurstBytes)), time.Now()
 		for _, bytes := range []int64{cleanBurstBytes, 1, 10<<20 - 1} {
 			if err := wait(bytes); err != nil {
 				t.Fatal(err)

@@ -2,9 +2,9 @@ package config
 
 import (
 	"net/netip"
-	"strconv"
-	"strings"
 	"time"
+
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // Limits are a broker's limits on connections, and the settings of its quotas.
@@ -62,19 +62,10 @@ func (v *Values) intIfGiven(key string) int {
 	return int(v.int32(key))
 }
 
-// readOverrides reads max.connections.per.ip.overrides. It rejects host names: Kafka resolves them once at startup, so
-// the limit silently stops applying when the address changes.
-func (l *Limits) readOverrides(v *Values) error {
-	const key = "max.connections.per.ip.overrides"
-	l.ConnectionsByAddress = map[netip.Addr]int{}
-	for _, item := range splitList(v.text(key)) {
-		colon := strings.LastIndexByte(item, ':')
-		address, badAddress := netip.ParseAddr(strings.Trim(item[:max(colon, 0)], "[] "))
-		count, badCount := strconv.ParseUint(strings.TrimSpace(item[colon+1:]), 10, 31)
-		if badAddress != nil || badCount != nil {
-			return v.problem(key, "write IP addresses and not host names, for example 10.0.0.1:200,[fd00::1]:50", "%q is not ADDRESS:COUNT", item)
-		}
-		l.ConnectionsByAddress[address.Unmap().WithZone("")] = int(count)
+func (l *Limits) readOverrides(v *Values) (err error) {
+	const key = topicconfig.MaxConnectionsOverrides
+	if l.ConnectionsByAddress, err = topicconfig.ParseOverrides(v.text(key)); err != nil {
+		return v.problem(key, "write IP addresses and not host names, for example 10.0.0.1:200,[fd00::1]:50", "%v", err)
 	}
 	if l.ConnectionsPerAddress == 0 && len(l.ConnectionsByAddress) == 0 {
 		return v.problem("max.connections.per.ip", "raise it, or list the allowed addresses in "+key, "no client could connect")

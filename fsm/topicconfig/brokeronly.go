@@ -11,6 +11,9 @@ import (
 // CleanerBackoffMs is how often a broker looks for logs to compact.
 const CleanerBackoffMs = "log.cleaner.backoff.ms"
 
+// CleanerBytesPerSecond limits the disk I/O of compaction.
+const CleanerBytesPerSecond = "log.cleaner.io.max.bytes.per.second"
+
 // ownThreads explains why the sizes of Kafka's thread pools have no effect.
 const ownThreads = "brokers start as many goroutines as they need"
 
@@ -31,6 +34,11 @@ var brokerOnly = []Key{
 	{
 		Name: CleanerBackoffMs, Type: TypeLong, Default: "15000",
 		Doc: "How often the broker looks for logs to compact, in milliseconds.",
+		min: 1, max: math.MaxInt64,
+	},
+	{
+		Name: CleanerBytesPerSecond, Type: TypeDouble, Default: "33554432",
+		Doc: "Maximum bytes per second that log compaction reads and writes. A change applies from the next log on.",
 		min: 1, max: math.MaxInt64,
 	},
 	assignmentInterval.onServer(),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -67,6 +68,17 @@ type Value struct {
 
 // Listed reports whether Kafka's responses include the value.
 func (v Value) Listed() bool { return !v.Key.Unlisted || v.Source != SourceDefault }
+
+// Number returns the value of a numeric key, rounded down.
+func (v Value) Number() int64 {
+	if v.Key.Type != TypeDouble {
+		return whole(v.Value)
+	}
+	if n, err := strconv.ParseFloat(strings.TrimSpace(v.Value), 64); err == nil && n < math.MaxInt64 {
+		return int64(n)
+	}
+	return math.MaxInt64
+}
 
 // Effective returns the effective value of a topic config, or false if the key is unknown. It skips stored values that
 // are not valid in this build.

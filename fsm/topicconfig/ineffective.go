@@ -34,7 +34,7 @@ var ineffective = []Key{
 	},
 	{
 		Name: "errors.deadletterqueue.group.enable", Type: TypeBoolean, Default: "false",
-		Doc: "Whether share groups may write undeliverable records to this topic.", NoEffect: "there are no share groups",
+		Doc: "Whether share groups may write undeliverable records to this topic.", NoEffect: noShareGroups,
 	},
 	{
 		Name: "file.delete.delay.ms", ServerName: "log.segment.delete.delay.ms", Type: TypeLong, Default: "60000",

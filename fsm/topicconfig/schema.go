@@ -69,7 +69,7 @@ type Key struct {
 
 	min, max int64    // valid range of a numeric type
 	values   []string // valid values of a string or list element
-	// check, if not nil, validates a list instead of values.
+	// check, if not nil, validates a string or a list instead of values.
 	check func(string) error
 	// refused holds values that Kafka accepts and this version does not, with the reason.
 	refused map[string]string
@@ -209,8 +209,11 @@ func Validate(name, value string) error {
 	return key.Validate(value)
 }
 
-// ValidateTogether checks the constraints between the configs of one topic.
+// ValidateTogether checks the constraints between the configs of one resource.
 func ValidateTogether(values map[string]string) error {
+	if err := validateConnections(values); err != nil {
+		return err
+	}
 	least, hasLeast := values[MinCompactionLagMs]
 	most, hasMost := values[MaxCompactionLagMs]
 	if !hasLeast || !hasMost {
@@ -255,11 +258,15 @@ func (k Key) Validate(value string) error {
 		}
 	case TypeDouble:
 		n, err := strconv.ParseFloat(strings.TrimSpace(value), 64)
+		n = min(n, math.MaxInt64)                                        // Kafka writes "no limit" as the largest double
 		if err != nil || !(n >= float64(k.min) && n <= float64(k.max)) { // negated to reject NaN
 			return fmt.Errorf("%s=%.60q: must be a number from %d to %d", k.Name, value, k.min, k.max)
 		}
 	case TypeString:
-		return k.validateWord(value)
+		if k.check == nil {
+			return k.validateWord(value)
+		}
+		fallthrough
 	case TypeList:
 		return k.validateList(value)
 	}

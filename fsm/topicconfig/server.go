@@ -16,7 +16,7 @@ var serverSchema = func() []Key {
 			keys = append(keys, k.onServer())
 		}
 	}
-	for _, k := range brokerOnly {
+	for _, k := range slices.Concat(brokerOnly, connectionLimits, brokerUnused) {
 		k.ServerName = k.Name
 		keys = append(keys, k)
 	}
@@ -34,7 +34,25 @@ func (k Key) onServer() Key {
 func ServerKeys() []Key { return slices.Clone(serverSchema) }
 
 // LookupServer finds a key by its broker-level name. The result has that name in Name too.
-func LookupServer(name string) (Key, bool) { return find(serverSchema, name) }
+func LookupServer(name string) (Key, bool) {
+	if k, ok := find(serverSchema, name); ok {
+		return k, true
+	}
+	m := listenerKey.FindStringSubmatch(name)
+	if m == nil {
+		return Key{}, false
+	}
+	k, ok := find(serverSchema, m[1])
+	k.Name, k.ServerName, k.Unlisted = name, name, true
+	return k, ok
+}
+
+// Dynamic returns the value of a broker config for one broker, if it is set for that broker or for the cluster.
+func Dynamic(img *fsm.Image, node int32, name string) (Value, bool) {
+	key, ok := LookupServer(name)
+	v := key.serverChain(img, Static(nil).On(node))[0]
+	return v, ok && v.Source != SourceDefault
+}
 
 // ValidateServer is like Validate for a dynamic config of a broker or of the cluster.
 func ValidateServer(name, value string) error {
@@ -51,6 +69,9 @@ func unknownServerKey(name string) error {
 	} else if ok {
 		return fmt.Errorf("%s can be set only on a topic", name)
 	}
+	if instead := insteadOfDynamic(name); instead != "" {
+		return fmt.Errorf("%.60q is not a dynamic broker config in Skiff; %s", name, instead)
+	}
 	if near := nearestOf(serverSchema, name); near != "" {
 		return fmt.Errorf("%.60q is not a dynamic broker config; did you mean %s?", name, near)
 	}
@@ -59,8 +80,15 @@ func unknownServerKey(name string) error {
 
 // Server returns the Chain of every dynamic broker config, sorted by name. static[NodeID] selects the broker.
 func Server(img *fsm.Image, static Static) [][]Value {
-	lists := make([][]Value, 0, len(serverSchema))
-	for _, k := range serverSchema {
+	keys := ServerKeys()
+	for _, e := range slices.Concat(img.Configs(fsm.BrokerResource("")), img.Configs(fsm.BrokerResource(static[NodeID]))) {
+		k, known := LookupServer(e.Key)
+		if i, listed := slices.BinarySearchFunc(keys, e.Key, func(k Key, name string) int { return cmp.Compare(k.Name, name) }); known && !listed {
+			keys = slices.Insert(keys, i, k) // a config of a single listener
+		}
+	}
+	lists := make([][]Value, 0, len(keys))
+	for _, k := range keys {
 		lists = append(lists, k.serverChain(img, static))
 	}
 	return lists
