@@ -35,6 +35,7 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"ElectAwaiting":      refusedWhile(ElectAwaiting, &controllerv1.ElectAwaitingRequest{Now: true}),
 		"Diagnose":           refusedWhile(Diagnose, &controllerv1.DiagnoseRequest{}),
 		"ListStrays":         refusedWhile(ListStrays, &controllerv1.ListStraysRequest{}),
+		"DescribeUsage":      refusedWhile(DescribeUsage, &controllerv1.DescribeUsageRequest{}),
 
 		"DenyCertificate":        refusedWhile(DenyCertificate, &controllerv1.DenyCertificateRequest{}),
 		"AllowCertificate":       refusedWhile(AllowCertificate, &controllerv1.AllowCertificateRequest{}),
@@ -43,7 +44,7 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 	maps.Copy(requests, securityRequests())
 	goesOn := map[string]bool{
 		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true, "Diagnose": true,
-		"ListAcls": true, "ListScramCredentials": true, "ListDelegationTokens": true,
+		"ListAcls": true, "ListScramCredentials": true, "ListDelegationTokens": true, "DescribeUsage": true,
 		"DenyCertificate": true, "AllowCertificate": true, "ListDeniedCertificates": true,
 	}
 	w := newWorld(t)
