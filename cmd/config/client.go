@@ -39,6 +39,15 @@ func LoadClient(path string) (*Client, error) {
 }
 
 func readClient(path string) (*Client, error) {
+	values, err := ReadProperties(path)
+	if err != nil {
+		return nil, err
+	}
+	return ClientOf(path, values)
+}
+
+// ReadProperties returns the keys of a file. It checks none of them.
+func ReadProperties(path string) (map[string]string, error) {
 	data, err := readBounded(path)
 	if err != nil {
 		return nil, err
@@ -51,6 +60,11 @@ func readClient(path string) (*Client, error) {
 	for _, s := range settings {
 		values[s.Key] = s.Value
 	}
+	return values, nil
+}
+
+// ClientOf is like LoadClient for the keys of the file at path.
+func ClientOf(path string, values map[string]string) (_ *Client, err error) {
 	c := &Client{Protocol: strings.ToUpper(cmp.Or(values["security.protocol"], "PLAINTEXT"))}
 	if _, ok := protocolIDs[c.Protocol]; !ok {
 		return nil, fmt.Errorf("security.protocol is %q, want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", c.Protocol)

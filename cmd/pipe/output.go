@@ -24,6 +24,8 @@ const decodedBytesMax = 64 << 20
 // Output says how records become a byte stream.
 type Output struct {
 	Format string
+	// Append, if not nil, replaces Format. It appends the text of a record to a buffer.
+	Append func([]byte, *kgo.Record) []byte
 	// Terminal escapes control characters, except for newlines and tabs. A record could otherwise control the terminal.
 	Terminal bool
 	// Registry may be nil. With it, the format JSON gets the decoded key and value too, and other formats get them instead.
@@ -34,8 +36,6 @@ type Output struct {
 type Sink struct {
 	Output
 	out *bufio.Writer
-	// layout is nil for JSON.
-	layout *kgo.RecordFormatter
 	// text holds one formatted record.
 	text bytes.Buffer
 	// undecoded is the first error of a key or value that was written without decoding.
@@ -43,17 +43,18 @@ type Sink struct {
 }
 
 // Open returns a Sink that writes to w.
-func (o Output) Open(w io.Writer) (_ *Sink, err error) {
+func (o Output) Open(w io.Writer) (*Sink, error) {
 	s, layout := &Sink{Output: o, out: bufio.NewWriterSize(w, streamBufferBytes)}, o.Format
-	switch o.Format {
-	case JSON:
+	switch {
+	case o.Append != nil, o.Format == JSON:
 		return s, nil
-	case Lines:
+	case o.Format == Lines:
 		layout = `%v\n`
-	case Raw:
+	case o.Format == Raw:
 		layout = "%v"
 	}
-	s.layout, err = kgo.NewRecordFormatter(layout)
+	formatter, err := kgo.NewRecordFormatter(layout)
+	s.Append = formatter.AppendRecord
 	return s, checkLayout(layout, err)
 }
 
@@ -64,7 +65,7 @@ func (s *Sink) write(ctx context.Context, r *kgo.Record) error {
 		return err
 	}
 	s.text.Reset()
-	if s.layout == nil {
+	if s.Append == nil {
 		out := recordOf(r)
 		out.KeyDecoded, out.ValueDecoded = key, value
 		encoder := json.NewEncoder(&s.text)
@@ -74,7 +75,7 @@ func (s *Sink) write(ctx context.Context, r *kgo.Record) error {
 		}
 	} else {
 		r.Key, r.Value = decodedOr(key, r.Key), decodedOr(value, r.Value)
-		s.text.Write(s.layout.AppendRecord(s.text.AvailableBuffer(), r))
+		s.text.Write(s.Append(s.text.AvailableBuffer(), r))
 	}
 	text := s.text.Bytes()
 	if s.Terminal {

@@ -1,12 +1,19 @@
 // Command skiff is the administration tool. It also contains quorumd and brokerd, so one binary can run a cluster.
+// Under the name of one of Kafka's scripts, it runs that script.
 package main
 
 import (
+	"context"
 	"os"
 
+	"github.com/skiffmq/skiff/cmd/scripts"
 	"github.com/skiffmq/skiff/cmd/skiff/command"
 )
 
 func main() {
+	process := scripts.Process{Args: os.Args, Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
+	if code, found := scripts.Run(context.Background(), process); found {
+		os.Exit(code)
+	}
 	os.Exit(command.Main(os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -25,29 +25,9 @@ const (
 	imageUID = 1001
 )
 
-var imageFiles = []entry{
-	{name: "bin/bash", mode: 0o755, source: "image/bash"},
-	{name: "etc/kafka/docker/run", mode: 0o755, source: "image/run"},
-	{name: "etc/passwd", mode: 0o644, data: fmt.Appendf(nil, "root:x:0:0::/:/bin/sh\nskiff:x:%d:0::/tmp:/bin/sh\n", imageUID)},
-	{name: "etc/group", mode: 0o644, data: []byte("root:x:0:\n")},
-	{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, data: publicRoots()},
-	{name: "usr/bin/env", mode: 0o777, link: "/bin/busybox"},
-	{name: "usr/share/doc/skiff/LICENSE", mode: 0o644, source: "../LICENSE"},
-	{name: "tmp/", mode: 0o1777},
-	// A new volume inherits the mode of the directory that it is mounted on. Any user may create the private subdirectories.
-	{name: "var/lib/skiff/", mode: 0o1777, uid: imageUID},
-	{name: "var/lib/kafka/", mode: 0o1777, uid: imageUID},
-	{name: "var/lib/kafka/data/", mode: 0o1777, uid: imageUID},
-	{name: "var/log/kafka/", mode: 0o1777, uid: imageUID},
-	{name: "bitnami/kafka/", mode: 0o1777, uid: imageUID},
-	{name: "bitnami/kafka/data/", mode: 0o1777, uid: imageUID},
-	{name: "tmp/kafka-logs/", mode: 0o1777, uid: imageUID},
-	{name: "tmp/kraft-combined-logs/", mode: 0o1777, uid: imageUID},
-}
-
 func (r *release) imageConfig() v1.Config {
 	return v1.Config{
-		// No entry point: Testcontainers replaces the command with a shell script.
+		// No entry point: those of other Kafka images only run the command, which Testcontainers and compose files replace.
 		Cmd:          []string{"skiff", "container"},
 		User:         fmt.Sprintf("%d:0", imageUID),
 		Env:          []string{"PATH=/usr/bin:/bin", "SKIFF_CONTAINER=1"},
@@ -59,7 +39,7 @@ func (r *release) imageConfig() v1.Config {
 		Labels: map[string]string{
 			"org.opencontainers.image.title":       "Skiff",
 			"org.opencontainers.image.description": "Kafka-compatible cluster with its own Raft quorum",
-			"org.opencontainers.image.licenses":    "Apache-2.0 AND GPL-2.0-only AND MIT AND MPL-2.0",
+			"org.opencontainers.image.licenses":    "Apache-2.0 AND GPL-2.0-only AND GPL-3.0-or-later AND MIT AND MPL-2.0",
 			"org.opencontainers.image.version":     r.version,
 			"org.opencontainers.image.created":     r.time.Format(time.RFC3339),
 		},
@@ -68,16 +48,19 @@ func (r *release) imageConfig() v1.Config {
 
 // image returns the single-layer image of an architecture.
 func (r *release) image(arch string) (v1.Image, error) {
-	entries, err := busybox(arch)
-	if err != nil {
-		return nil, err
+	entries := imageFiles()
+	for _, p := range debianPackages {
+		files, err := p.entries(arch)
+		if err != nil {
+			return nil, err
+		}
+		entries = append(entries, files...)
 	}
 	binary, err := r.binary("linux", arch)
 	if err != nil {
 		return nil, err
 	}
-	entries = append(entries, entry{name: "usr/bin/skiff", mode: 0o755, source: binary})
-	data, err := r.tarGzip(append(entries, imageFiles...))
+	data, err := r.tarGzip(append(entries, entry{name: "usr/bin/skiff", mode: 0o755, source: binary}))
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ package main
 
 import (
 	"crypto/sha256"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -64,7 +65,7 @@ func (r *release) build(imageOnly bool) (err error) {
 	if err := r.writeImage(); err != nil || imageOnly {
 		return err
 	}
-	if err := r.generateDocs(); err != nil {
+	if err := errors.Join(r.writeImageSBOM(), r.generateDocs()); err != nil {
 		return err
 	}
 	for _, arch := range architectures {

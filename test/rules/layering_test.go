@@ -112,6 +112,7 @@ var layers = []string{
 	"cmd/localcluster",
 	"cmd/kubernetes",
 	"cmd/skiff/command",
+	"cmd/scripts",
 	"cmd/skiff",
 
 	"skifftest",

@@ -41,7 +41,7 @@ func (f *finder) aclAdd() *cobra.Command {
 			})
 		},
 	}
-	flags.add(cmd)
+	flags.add(cmd.Flags())
 	cmd.Flags().Bool("force", false, "accepted for scripts that use kafka-acls.sh; this command never prompts")
 	return dryRunFlag(cmd, &dryRun)
 }

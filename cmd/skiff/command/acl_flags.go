@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -17,8 +17,7 @@ type kafkaACLFlags struct {
 	cluster, producer, consumer, idempotent         bool
 }
 
-func (k *kafkaACLFlags) add(cmd *cobra.Command) {
-	flags := cmd.Flags()
+func (k *kafkaACLFlags) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&k.topics, "topic", nil, "`NAME` of a topic, or * for all (repeatable)")
 	flags.StringArrayVar(&k.groups, "group", nil, "`NAME` of a consumer group, or * for all (repeatable)")
 	flags.StringArrayVar(&k.transactionalIDs, "transactional-id", nil, "a transactional `ID`, or * for all (repeatable)")

@@ -21,7 +21,7 @@ func TestACLFlagsOfKafkaAreExpanded(t *testing.T) {
 	} {
 		var flags kafkaACLFlags
 		cmd := &cobra.Command{}
-		flags.add(cmd)
+		flags.add(cmd.Flags())
 		if err := cmd.ParseFlags(strings.Fields(line)); err != nil {
 			t.Fatal(err)
 		}

@@ -45,6 +45,6 @@ func (f *finder) aclList() *cobra.Command {
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},
 	}
-	flags.add(cmd)
+	flags.add(cmd.Flags())
 	return f.asOfFlag(cmd)
 }

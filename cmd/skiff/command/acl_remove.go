@@ -29,7 +29,7 @@ ACL of a user, pass --principal.`,
 			})
 		},
 	}
-	flags.add(cmd)
+	flags.add(cmd.Flags())
 	cmd.Flags().Bool("force", false, "accepted for scripts that use kafka-acls.sh; this command never prompts")
 	return dryRunFlag(cmd, &dryRun)
 }

@@ -1,0 +1,78 @@
+package test_test
+
+import (
+	"strings"
+	"testing"
+)
+
+// Each start command is a kind that compose files for other Kafka images have. All of them set num.partitions to 3.
+func TestStartCommandsOfOtherImages(t *testing.T) {
+	setUp(t)
+	for name, c := range map[string]struct{ user, command string }{
+		"apache": {"appuser", `exec /__cacert_entrypoint.sh /etc/kafka/docker/run KAFKA_NUM_PARTITIONS=3`},
+		"apache in steps": {"1000:1000", `export KAFKA_NUM_PARTITIONS=3; . /etc/kafka/docker/configure
+			/opt/kafka/bin/kafka-run-class.sh kafka.docker.KafkaDockerWrapper setup --final-configs-dir /opt/kafka/config
+			exec opt/kafka/bin/kafka-server-start.sh /opt/kafka/config/server.properties`},
+		"confluent": {"1001:0", `sed -i '/KAFKA_ZOOKEEPER_CONNECT/d' /etc/confluent/docker/configure
+			echo 'export KAFKA_NUM_PARTITIONS=3' >>/etc/confluent/docker/bash-config
+			echo "kafka-storage format --ignore-formatted -t $(kafka-storage random-uuid) -c /etc/kafka/kafka.properties" >>/etc/confluent/docker/ensure
+			exec /etc/confluent/docker/run`},
+		"bitnami": {"1001:0", `/opt/bitnami/scripts/kafka/setup.sh; echo num.partitions=3 >>/opt/bitnami/kafka/config/server.properties
+			/entrypoint.sh /run.sh & wait`},
+		"strimzi": {"kafka", `./bin/kafka-storage.sh format --standalone -t $(./bin/kafka-storage.sh random-uuid) -c ./config/server.properties
+			exec bin/kafka-server-start.sh config/kraft/server.properties --override num.partitions=3`},
+		"own file, started twice": {"root", `printf 'num.partitions=3\nlog.dirs=/data' >/tmp/own.properties; export KAFKA_NUM_PARTITIONS=5
+			kafka-server-start -daemon /tmp/own.properties; cub kafka-ready -b localhost:9092 1 60; kafka-server-stop
+			while pgrep -f '^skiff container'; do sleep 0.1; done
+			kafka-storage info -c /tmp/own.properties; touch /tmp/ready; exec kafka-server-start /tmp/own.properties`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if !strings.Contains(c.command, "/tmp/ready") {
+				c.command = "touch /tmp/ready; " + c.command
+			}
+			name := start(t, "--user", c.user, image, "sh", "-ec", c.command)
+			eventually(t, "podman", "exec", name, "test", "-f", "/tmp/ready")
+			out := run(t, "podman", "exec", name, "sh", "-ec", `kafka-topics --bootstrap-server localhost:9092 --create --topic t
+				/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092 --describe`)
+			if !strings.Contains(out, "PartitionCount: 3") {
+				t.Errorf("the start command did not set num.partitions: %s", out)
+			}
+			awaitHealthy(t, name)
+		})
+	}
+}
+
+// Each check passes with an open port, and fails with a closed one.
+func TestHealthChecksOfOtherImages(t *testing.T) {
+	setUp(t)
+	network := create(t, "network")
+	name := start(t, "--network", network, "--network-alias", "kafka", image)
+	awaitHealthy(t, name)
+	for check, port := range map[string]string{
+		`nc -z localhost PORT`:                                 "9092",
+		`echo | nc -w 1 localhost PORT`:                        "9092",
+		`timeout 5 nc -vz kafka PORT 2>&1 | grep -q succeeded`: "9092",
+		`env A=1 sh -c '[[ 1 ]] && </dev/tcp/kafka/PORT'`:      "9092",
+		`echo PORT | xargs -I{} nc -z localhost {}`:            "9092",
+		`netstat -ltn | grep -q :PORT`:                         "9092",
+		`timeout 3 ./opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:PORT | grep -q 'id: 1'`:       "9092",
+		`timeout 3 kafka-metadata-quorum --bootstrap-controller localhost:PORT describe --status | grep -q 'LeaderId: *1'`: "9093",
+	} {
+		run(t, "podman", "exec", name, "sh", "-c", strings.ReplaceAll(check, "PORT", port))
+		if _, err := try("", "podman", "exec", name, "sh", "-c", strings.ReplaceAll(check, "PORT", "9099")); err == nil {
+			t.Errorf("%s passes with a closed port", check)
+		}
+	}
+}
+
+func TestInitContainerWaitsForTheBroker(t *testing.T) {
+	setUp(t)
+	network := create(t, "network")
+	setup := start(t, "--network", network, "--entrypoint", "/bin/sh", image, "-c", `set -euo pipefail
+		topics=(a b{1..2})
+		for topic in "${topics[@]}"; do kafka-topics --bootstrap-server kafka:19092 --create --if-not-exists --topic "$topic"; done
+		seq 3 | kafka-console-producer --bootstrap-server kafka:19092 --topic b2
+		echo -e "read\t$(kafka-console-consumer --bootstrap-server kafka:19092 --topic b2 --from-beginning --max-messages 3 | xargs)"`)
+	start(t, "--network", network, "--network-alias", "kafka", image)
+	expectExit(t, setup, "0", "read\t1 2 3")
+}
