@@ -168,5 +168,8 @@ func retry(ctx context.Context, again func(error) bool, attempt func() error) er
 // settle waits until all brokers have applied a change. The next line of a shell script runs milliseconds later, and
 // may ask any of them. After Kafka's scripts, the start of the next JVM is that pause.
 func settle(ctx context.Context, admin *inspect.Admin) error {
+	if metadata, err := admin.BrokerMetadata(ctx); err == nil && len(metadata.Brokers) == 1 {
+		return nil // a broker applies a change before it responds
+	}
 	return admin.ReadCurrent(ctx, func() error { return nil })
 }

@@ -49,11 +49,15 @@ var ownFiles = []entry{
 	{name: "usr/share/doc/skiff/LICENSE", mode: 0o644, source: "../LICENSE"},
 	{name: "usr/sbin/", mode: 0o755},
 	{name: "tmp/", mode: 0o1777},
-	// A new volume inherits the owner of the directory that it is mounted on.
-	{name: "var/lib/skiff/", mode: 0o770, uid: imageUID},
-	{name: "var/lib/kafka/data/", mode: 0o770, uid: imageUID},
-	{name: "bitnami/kafka/", mode: 0o770, uid: imageUID},
-	{name: "bitnami/kafka/data/", mode: 0o770, uid: imageUID},
+	// A new volume inherits the mode of the directory that it is mounted on. Any user may create the private subdirectories.
+	{name: "var/lib/skiff/", mode: 0o1777, uid: imageUID},
+	{name: "var/lib/kafka/", mode: 0o1777, uid: imageUID},
+	{name: "var/lib/kafka/data/", mode: 0o1777, uid: imageUID},
+	{name: "var/log/kafka/", mode: 0o1777, uid: imageUID},
+	{name: "bitnami/kafka/", mode: 0o1777, uid: imageUID},
+	{name: "bitnami/kafka/data/", mode: 0o1777, uid: imageUID},
+	{name: "tmp/kafka-logs/", mode: 0o1777, uid: imageUID},
+	{name: "tmp/kraft-combined-logs/", mode: 0o1777, uid: imageUID},
 }
 
 // imageFiles returns the files of the image that are the same for all architectures.
