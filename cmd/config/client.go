@@ -43,7 +43,7 @@ func readClient(path string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ClientOf(path, values)
+	return ClientOf(path, values, nil)
 }
 
 // ReadProperties returns the keys of a file. It checks none of them.
@@ -63,21 +63,25 @@ func ReadProperties(path string) (map[string]string, error) {
 	return values, nil
 }
 
-// ClientOf is like LoadClient for the keys of the file at path.
-func ClientOf(path string, values map[string]string) (_ *Client, err error) {
+// ClientOf is like LoadClient for the keys of the file at path. As in Java, the login can also be in the section
+// KafkaClient of a JAAS file that a variable such as KAFKA_OPTS names.
+func ClientOf(path string, values map[string]string, environ []string) (_ *Client, err error) {
 	c := &Client{Protocol: strings.ToUpper(cmp.Or(values["security.protocol"], "PLAINTEXT"))}
 	if _, ok := protocolIDs[c.Protocol]; !ok {
 		return nil, fmt.Errorf("security.protocol is %q, want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", c.Protocol)
 	}
 	if strings.HasPrefix(c.Protocol, "SASL_") {
-		if c.SASL, err = clientLogin(values); err != nil {
+		if c.SASL, err = clientLogin(values, jaasFile(environ)); err != nil {
 			return nil, err
 		}
 	}
 	return c, c.openTLS(path, values)
 }
 
-func clientLogin(values map[string]string) (kgosasl.Mechanism, error) {
+func clientLogin(values map[string]string, jaasPath string) (kgosasl.Mechanism, error) {
+	if values["sasl.mechanism"] != "" && values["sasl.jaas.config"] == "" && jaasPath != "" {
+		return loginFromFile(jaasPath, values["sasl.mechanism"])
+	}
 	if values["sasl.mechanism"] == "" || values["sasl.jaas.config"] == "" {
 		return nil, errors.New("SASL needs sasl.mechanism and sasl.jaas.config")
 	}
@@ -86,6 +90,23 @@ func clientLogin(values map[string]string) (kgosasl.Mechanism, error) {
 		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
 	}
 	return jaas.Client(values["sasl.mechanism"])
+}
+
+func loginFromFile(path, mechanism string) (kgosasl.Mechanism, error) {
+	data, err := readBounded(path)
+	if err != nil {
+		return nil, err
+	}
+	sections, err := sasl.ParseJAASFile(string(data))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	for _, jaas := range sections["KafkaClient"] {
+		if jaas.Module == sasl.LoginModule(mechanism) {
+			return jaas.Client(mechanism)
+		}
+	}
+	return nil, fmt.Errorf("%s has no section KafkaClient with the login module of %s", path, mechanism)
 }
 
 // openTLS loads the certificates. A file that uses TLS never causes a plaintext connection to the quorum, unless it

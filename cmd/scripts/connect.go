@@ -56,7 +56,7 @@ func (c *call) load(to *connection) (cfg inspect.Config, err error) {
 	if err := pairs(to.properties, to.overrides); err != nil {
 		return cfg, err
 	}
-	credentials, err := config.ClientOf(to.file, to.properties)
+	credentials, err := config.ClientOf(to.file, to.properties, c.Environ)
 	if err != nil {
 		return cfg, exit.Failed("correct the client's keys; docs/operate/security.md has examples", "client configuration: %w", err)
 	}

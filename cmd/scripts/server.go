@@ -29,8 +29,10 @@ var (
 	escapeValue = strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`)
 )
 
-// placeholders are lines of the image's files that exist only for sed. Unedited, they could contradict other settings.
-var placeholders = []string{"controller.quorum.voters=1@localhost:9093", "controller.quorum.bootstrap.servers=localhost:9093", "inter.broker.listener.name=PLAINTEXT"}
+// placeholders are lines of the image's files that apply only if they are edited. They could contradict other settings.
+var placeholders = []string{
+	"controller.quorum.voters=1@localhost:9093", "controller.quorum.bootstrap.servers=localhost:9093", "inter.broker.listener.name=PLAINTEXT", "log.level=info",
+}
 
 // variables is the environment for `skiff container`.
 type variables map[string]string

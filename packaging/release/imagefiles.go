@@ -23,13 +23,12 @@ const kafkaScripts = `acls broker-api-versions cluster configs console-consumer 
 var foreignFiles = [][2]string{
 	{"apache-run", "etc/kafka/docker/run"},
 	{"confluent-run", "etc/confluent/docker/run"},
-	{"step", `etc/kafka/docker/bash-config etc/kafka/docker/configureDefaults etc/kafka/docker/configure
+	{"step", `etc/kafka/docker/bash-config etc/kafka/docker/configureDefaults etc/kafka/docker/configure opt/bitnami/scripts/kafka/setup.sh
 		etc/confluent/docker/bash-config etc/confluent/docker/configureDefaults etc/confluent/docker/configure etc/confluent/docker/ensure`},
 	{"launch", "etc/kafka/docker/launch etc/confluent/docker/launch"},
 	{"entrypoint", "__cacert_entrypoint.sh"},
 	{"bitnami-env", "opt/bitnami/scripts/kafka-env.sh"},
 	{"bitnami-entrypoint", "opt/bitnami/scripts/kafka/entrypoint.sh entrypoint.sh"},
-	{"bitnami-setup", "opt/bitnami/scripts/kafka/setup.sh"},
 	{"bitnami-run", "opt/bitnami/scripts/kafka/run.sh run.sh"},
 	{"server.properties", "opt/kafka/config/server.properties opt/kafka/config/kraft/server.properties etc/kafka/server.properties etc/kafka/kraft/server.properties"},
 	{"empty.properties", `etc/kafka/kafka.properties opt/bitnami/kafka/config/server.properties etc/kafka/producer.properties etc/kafka/consumer.properties

@@ -76,3 +76,19 @@ func TestInitContainerWaitsForTheBroker(t *testing.T) {
 	start(t, "--network", network, "--network-alias", "kafka", image)
 	expectExit(t, setup, "0", "read\t1 2 3")
 }
+
+func TestScriptsLogInAsTheUserOfTheFormat(t *testing.T) {
+	setUp(t)
+	name := start(t, "-e", "KAFKA_LISTENERS=SASL_PLAINTEXT://:9092", "-e", "KAFKA_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT", "-e", "KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512",
+		"-e", "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512", "-e", "KAFKA_OPTS=-Djava.security.auth.login.config=/tmp/jaas.conf", image, "sh", "-ec", `
+		login='{ org.apache.kafka.common.security.scram.ScramLoginModule required username="ann" password="pw"; };'
+		echo "KafkaServer $login KafkaClient $login" >/tmp/jaas.conf
+		kafka-storage format -t x -c /etc/kafka/kafka.properties --add-scram 'SCRAM-SHA-512=[name=ann,password=pw]'
+		exec /etc/confluent/docker/run`)
+	eventually(t, "sh", "-c", "podman logs "+name+" 2>&1 | grep 'Kafka Server started'")
+	const list = `kafka-topics --bootstrap-server localhost:9092 --list --command-config <(printf 'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512')`
+	run(t, "podman", "exec", name, "sh", "-c", list)
+	if _, err := try("", "podman", "exec", name, "sh", "-c", "sed -i s/pw/wrong/g /tmp/jaas.conf; "+list); err == nil || !strings.Contains(err.Error(), "SASL_AUTHENTICATION_FAILED") {
+		t.Errorf("with a wrong password: %v", err)
+	}
+}
