@@ -44,7 +44,7 @@ func (p *planner) shiftBytes(t *transfer) (bool, func(*plannedBroker) bool) {
 		p.effort--
 		if first.part.mayLeave(from) && first.keepsRacks() {
 			rackOpen = true
-			t.explore(first)
+			t.explore(first, seen < 4*p.sample) // or a few pairs that fail would use up the effort
 		}
 	}
 	switch {
@@ -57,16 +57,20 @@ func (p *planner) shiftBytes(t *transfer) (bool, func(*plannedBroker) bool) {
 	return false, nil
 }
 
-// explore considers the transfers that start with one replica of the source. There are three kinds:
+// explore considers the transfers that start with one replica of the source. There are three kinds, and the last
+// two need deep:
 //
 //	move    p: from -> to                   if from has more replicas of the topic
 //	relay   p: from -> via, q: via -> to    the same, and cheaper if it changes a planned move
 //	swap    p: from -> to,  q: to -> from
-func (t *transfer) explore(first replicaStep) {
+func (t *transfer) explore(first replicaStep, deep bool) {
 	topic := first.part.topic
 	spare, direct := topic.count(t.from) > topic.count(t.to), !first.part.isOn(t.to)
 	if spare && direct {
 		t.consider(first, replicaStep{})
+	}
+	if !deep {
+		return
 	}
 	for other := range t.companions(first.part) {
 		if direct && other.isOn(t.to) {
