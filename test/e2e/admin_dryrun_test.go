@@ -80,6 +80,9 @@ func planIsApplied(t *testing.T, a *administration) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if !strings.Contains(plan, `"reason": "broker 4 is being removed and has `) || !strings.Contains(plan, `"bytes": `) {
+		t.Fatalf("the plan lacks reasons or bytes:\n%s", plan)
+	}
 	file := filepath.Join(t.TempDir(), "plan.json")
 	if err := os.WriteFile(file, []byte(plan), 0o600); err != nil {
 		t.Fatal(err)
