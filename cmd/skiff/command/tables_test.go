@@ -70,6 +70,9 @@ var sampleColumns = map[string]string{
 		"led, out of isr, leaderless, under-replicated, members, behind, level, min supported, max supported, iterations, held, awaiting, " +
 		"elected without all reports, may fail, restarts, copied, ready:name",
 	"a": "snapshot_diff:",
+
+	"12000 -> 12000": "reassign_plan:replicas, reassign_plan:leaders, reassign_plan:disk",
+	"broker 11 has 120 replicas of " + sampleTopic + " and broker 12 has 0": "reassign_plan:reason",
 }
 
 // sample returns the value for a column, or "".
