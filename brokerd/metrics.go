@@ -52,7 +52,7 @@ var metrics = []metric{
 	gauge("kafka_server_replicamanager_partitioncount", "Partitions with a replica on this broker.", func(s Status) float64 { return float64(s.Replicas.Partitions) }),
 	gauge("kafka_server_replicamanager_leadercount", "Partitions that this broker leads.", func(s Status) float64 { return float64(s.Replicas.Led) }),
 	gauge("kafka_server_replicamanager_offlinereplicacount", "Replicas on this broker that are offline because their log failed.", func(s Status) float64 { return float64(s.Replicas.Failed) }),
-	gauge("kafka_server_replicamanager_underreplicatedpartitions", "Partitions led by this broker that have a replica outside the ISR.", func(s Status) float64 { return float64(s.Replicas.UnderReplicated) }),
+	gauge("kafka_server_replicamanager_underreplicatedpartitions", "Partitions led by this broker that have a replica outside the ISR. A replica that a reassignment adds does not count.", func(s Status) float64 { return float64(s.Replicas.UnderReplicated) }),
 	gauge("skiff_broker_isolated_leaders", "Partitions that this broker leads but does not serve, because it has no contact with the controller or an in-sync follower.", func(s Status) float64 { return float64(s.Replicas.Isolated) }),
 	gauge("kafka_server_replicamanager_underminisrpartitioncount", "Partitions led by this broker with fewer in-sync replicas than min.insync.replicas.", func(s Status) float64 { return float64(s.Replicas.UnderMinISR) }),
 	counter("kafka_server_replicamanager_isrexpands_total", "ISR expansions of partitions led by this broker.", func(s Status) int64 { return s.Replicas.ISRExpands }),

@@ -120,6 +120,13 @@ func (p *Partition) OnlyOn(broker int32) bool {
 	return slices.Equal(complete, []int32{broker})
 }
 
+// UnderReplicated reports whether a replica is outside the ISR. As in Kafka, one that a reassignment adds does not count.
+func (p *Partition) UnderReplicated() bool {
+	return len(p.ISR) < len(p.Replicas) && slices.ContainsFunc(p.Replicas, func(id int32) bool {
+		return !slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id)
+	})
+}
+
 // equal compares by value; an empty list equals a nil one.
 func (p *Partition) equal(q *Partition) bool {
 	return slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.ISR, q.ISR) &&

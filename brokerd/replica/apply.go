@@ -202,7 +202,7 @@ func (m *Manager) placementOf(c fsm.LocalPartition) placement {
 	return placement{
 		id:       fsm.PartitionID{Topic: c.Topic, Partition: c.Partition},
 		assigned: m.assigned(c), fresh: !m.firstDelta && !was, dataExpected: expectsData(c.New, m.cfg.NodeID),
-		awaitingInventory: c.New.AwaitingInventory,
+		awaitingInventory: c.New.AwaitingInventory, adding: slices.Contains(c.New.Adding, m.cfg.NodeID),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -40,6 +41,8 @@ type directory struct {
 	device string
 	// staleAges is true if the ages of the strays could not be reset after a restore.
 	staleAges atomic.Bool
+	// moved maps a stray.Name to its movedStray.
+	moved sync.Map
 	// pathWatch detects that partitions/ was deleted or unmounted.
 	pathWatch disk.PathWatch
 	// failure is the error that took the directory offline.

@@ -163,13 +163,15 @@ func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) Fetc
 	if err != nil {
 		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
 	}
-	throttled := caller.isFollower() && p.throttledFor(caller.replicaID)
-	if throttled && m.sending.delay(time.Now()) > 0 || caller.isFollower() && f.MaxBytes == fetchBytesPaused {
-		limit = readLimit{}
-	}
-	res, proposal := p.read(f, caller, limit)
-	if throttled {
-		m.sending.record(len(res.Records), time.Now())
+	var res FetchResult
+	var proposal *isrProposal
+	switch {
+	case caller.isFollower() && f.MaxBytes == fetchBytesPaused:
+		res, proposal = p.read(f, caller, readLimit{})
+	case caller.isFollower() && p.outsideISR(caller.replicaID):
+		res, proposal = m.readLimited(p, f, caller, limit)
+	default:
+		res, proposal = p.read(f, caller, limit)
 	}
 	if proposal != nil {
 		m.proposer.propose(p, *proposal)

@@ -52,9 +52,9 @@ var errInterrupted = errors.New("fetch interrupted: the set of partitions to fet
 type fetcher struct {
 	m      *Manager
 	leader int32
-	// durable is true if the fetcher is for durable partitions. fetchers sets it, and cancel.
-	durable bool
-	cancel  context.CancelFunc
+	// lane selects the partitions of the leader that the fetcher is for. fetchers sets it, and cancel.
+	lane   lane
+	cancel context.CancelFunc
 
 	// wake signals that partitions were added.
 	wake chan struct{}
@@ -88,7 +88,12 @@ type fetcher struct {
 type assignment struct {
 	p           *Partition
 	leaderEpoch int32
-	notBefore   time.Time // end of a backoff or throttle delay; owned by fetcher.run
+
+	// The following fields are owned by fetcher.run.
+	notBefore time.Time // end of a backoff or throttle delay
+	// lastHigh and caughtUp describe a copy; see recordReceived.
+	lastHigh int64
+	caughtUp bool
 }
 
 func newFetcher(m *Manager, leader int32) *fetcher {
@@ -220,6 +225,9 @@ func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	}
 	f.status.begin(quorumv1.FetchStep_FETCH_STEP_REQUEST, time.Now().Add(f.m.cfg.FetchWaitMax))
 	wait := f.m.cfg.FetchWaitMax
+	if f.lane == laneCopies {
+		wait = min(wait, copyPoll) // no event wakes a fetch that the leader's pacer has delayed
+	}
 	if !r.next.IsZero() {
 		wait = min(wait, max(0, time.Until(r.next)))
 	}

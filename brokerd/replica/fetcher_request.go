@@ -32,7 +32,7 @@ type round struct {
 	items []fetchItem
 	// forgotten are the partitions that leave the session.
 	forgotten []fsm.PartitionID
-	// leaving are the partitions that belong to the leader's other fetcher, because they became durable or no longer are.
+	// leaving are the partitions that belong to another fetcher of the leader, because their lane has changed.
 	leaving []*assignment
 	// next is when the first delayed partition may be fetched again, or zero if no partition is delayed.
 	next time.Time
@@ -105,7 +105,7 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 	if a == nil {
 		return fetchItem{}, false
 	}
-	if a.p.isDurable() != f.durable {
+	if f.m.laneOf(a.p) != f.lane {
 		r.leaving = append(r.leaving, a)
 		return fetchItem{}, false
 	}
@@ -113,8 +113,8 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 	if errors.Is(err, errNotFlushed) {
 		a.notBefore = later(a.notBefore, now.Add(flushPoll))
 	}
-	if wait := f.m.receiving.delay(now); wait > 0 && f.m.throttledHere(a.p) {
-		a.notBefore = now.Add(wait)
+	if err == nil && !a.notBefore.After(now) {
+		a.notBefore = now.Add(f.receiveDelay(a, now))
 	}
 	if a.notBefore.After(now) {
 		if r.next.IsZero() || a.notBefore.Before(r.next) {

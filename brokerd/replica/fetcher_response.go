@@ -66,13 +66,11 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	if len(c.records) > 0 {
 		f.status.copied(item.p)
 	}
-	if f.durable && len(c.records) > 0 {
+	if f.lane == laneDurable && len(c.records) > 0 {
 		f.flushes = append(f.flushes, flushWait{id: item.p.id, end: item.p.log.EndOffset()})
 	}
 	f.m.counters.bytesCopied.Add(int64(len(c.records)))
-	if f.m.throttledHere(item.p) {
-		f.m.receiving.record(len(c.records), time.Now())
-	}
+	f.recordReceived(item, c)
 	f.reportTruncation(item, t)
 }
 

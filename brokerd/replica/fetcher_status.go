@@ -155,7 +155,7 @@ func (m *Manager) FetchFailures() []FetchFailure {
 	}
 	slices.SortFunc(list, func(a, b FetchFailure) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Leader, b.Leader)) })
 	var merged []FetchFailure
-	for _, failure := range list { // a leader can have two fetchers
+	for _, failure := range list { // a leader can have several fetchers
 		if i := slices.IndexFunc(merged, func(f FetchFailure) bool { return f.Leader == failure.Leader }); i >= 0 {
 			merged[i].Partitions += failure.Partitions
 		} else {

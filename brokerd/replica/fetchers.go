@@ -7,14 +7,33 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// source identifies a fetcher. Durable partitions have their own, so that the other partitions of the same leader do not
-// wait for their syncs.
-type source struct {
-	leader  int32
-	durable bool
+// lane is a kind of partition that has its own fetcher for each leader. The other partitions then wait neither for the
+// syncs of durable partitions, nor for the large responses of copies.
+type lane uint8
+
+const (
+	laneOrdinary lane = iota
+	laneDurable
+	laneCopies
+)
+
+func (m *Manager) laneOf(p *Partition) lane {
+	if _, paced := m.pacedHere(p); paced {
+		return laneCopies
+	}
+	if p.isDurable() {
+		return laneDurable
+	}
+	return laneOrdinary
 }
 
-// fetchers manages one or two fetchers for each broker that this broker replicates from.
+// source identifies a fetcher.
+type source struct {
+	leader int32
+	lane   lane
+}
+
+// fetchers manages up to three fetchers for each broker that this broker replicates from.
 type fetchers struct {
 	m       *Manager
 	ctx     context.Context //nolint:containedctx // it controls the lifetime of the fetchers
@@ -33,7 +52,7 @@ func newFetchers(ctx context.Context, m *Manager) *fetchers {
 // assign adds a partition to the leader's fetcher, and starts the fetcher if necessary. Call notify after the last
 // assign, so that a large delta interrupts each fetcher only once.
 func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
-	from := source{leader: leader, durable: p.isDurable()}
+	from := source{leader: leader, lane: fs.m.laneOf(p)}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	fs.add(p, from, leaderEpoch)
@@ -44,7 +63,7 @@ func (fs *fetchers) add(p *Partition, from source, leaderEpoch int32) {
 	f, ok := fs.bySource[from]
 	if !ok {
 		f = newFetcher(fs.m, from.leader)
-		f.durable = from.durable
+		f.lane = from.lane
 		fs.bySource[from] = f
 		ctx, cancel := context.WithCancel(fs.ctx)
 		f.cancel = cancel
@@ -54,19 +73,20 @@ func (fs *fetchers) add(p *Partition, from source, leaderEpoch int32) {
 	fs.byPartition[p.id] = f
 }
 
-// handOver moves partitions from f to the other fetcher of the same leader, unless they were released meanwhile.
+// handOver moves partitions from f to the fetchers of their lanes, unless they were released meanwhile.
 //
 // Only f calls it, between two requests. With a fetch of each fetcher in flight, a late response could truncate records
 // that the other one has already acknowledged.
 func (fs *fetchers) handOver(f *fetcher, list []*assignment) {
-	fs.mu.Lock()
 	for _, a := range list {
+		to := source{leader: f.leader, lane: fs.m.laneOf(a.p)}
+		fs.mu.Lock()
 		if f.holds(a) {
-			f.remove(a.p.id)
-			fs.add(a.p, source{leader: f.leader, durable: !f.durable}, a.leaderEpoch)
+			fs.remove(a.p.id)
+			fs.add(a.p, to, a.leaderEpoch)
 		}
+		fs.mu.Unlock()
 	}
-	fs.mu.Unlock()
 	fs.notify()
 }
 
@@ -75,8 +95,14 @@ func (fs *fetchers) handOver(f *fetcher, list []*assignment) {
 func (fs *fetchers) release(id fsm.PartitionID) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+	fs.remove(id)
+}
+
+// remove implements release. mu must be held.
+func (fs *fetchers) remove(id fsm.PartitionID) {
 	if f, ok := fs.byPartition[id]; ok {
 		f.remove(id)
+		fs.m.copiesIn.release(copyID{id, fs.m.cfg.NodeID})
 		delete(fs.byPartition, id)
 	}
 }

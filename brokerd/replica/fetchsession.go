@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// sessionsPerFollowerMax limits the open sessions of one follower (I20). A follower uses up to two, but it may
+	// sessionsPerFollowerMax limits the open sessions of one follower (I20). A follower uses up to three, but it may
 	// reconnect before the leader notices that the old connection is closed.
 	sessionsPerFollowerMax = 8
 	// sweepsPerLagMax is the number of sweeps per replica.lag.time.max.ms. A sweep checks every partition of a session.

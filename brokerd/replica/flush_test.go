@@ -271,7 +271,7 @@ func TestASlowDirectoryIsLeftOutOfTheFetch(t *testing.T) {
 		s := newTestManagerWith(t, 2)
 		s.set(fsm.BrokerResource(""), "log.flush.interval.messages", "1")
 		f := newFetcher(s.Manager, 2)
-		f.durable = true
+		f.lane = laneDurable
 		slow := s.replicated(1)
 		fast := fsm.PartitionID{Topic: slow.Topic, Partition: 1}
 		s.write(&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{

@@ -37,6 +37,7 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 			if len(m.GivenUp()) > 0 {
 				m.listGivenUp()
 			}
+			m.relieveDisks(time.Now())
 			if slices.ContainsFunc(m.online(), m.lowOnSpace) {
 				m.purge()
 			}

@@ -155,6 +155,8 @@ type Manager struct {
 	transacting sync.Map
 	// sending and receiving throttle replication as leader and as follower.
 	sending, receiving throttle
+	// copiesOut and copiesIn pace the new replicas of reassignments, as leader and as follower.
+	copiesOut, copiesIn *pacer
 	// broken queues failed directories for watchDirectories, which forwards them to failures once their replicas are
 	// stopped. Both channels have one slot for each directory.
 	broken   <-chan *directory
@@ -205,7 +207,7 @@ func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
-		retainWake: make(chan struct{}, 1), largeTails: make(chan func(context.Context)),
+		retainWake: make(chan struct{}, 1), largeTails: make(chan func(context.Context)), copiesOut: newPacer(), copiesIn: newPacer(),
 		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32]int{},
 	}
 	if err := m.openDirectories(); err != nil {

@@ -20,6 +20,8 @@ type placement struct {
 	fresh bool
 	// dataExpected is true if the replica is in the ISR or is an eligible leader.
 	dataExpected bool
+	// adding is true if a reassignment adds the replica, so its log may be large from the start.
+	adding bool
 	// awaitingInventory is true if the controller is collecting inventories for the partition, so even an old log is
 	// useful.
 	awaitingInventory bool
@@ -145,7 +147,7 @@ func (m *Manager) chooseDirectory(n placement) (*directory, error) {
 	if len(online) == 0 {
 		return nil, fmt.Errorf("every log directory is offline: %w", ErrStorage)
 	}
-	return m.leastLoaded(online), nil
+	return m.leastLoaded(online, n.adding), nil
 }
 
 // maybeOfflineError returns the error for a replica whose log may be in an offline directory.
@@ -167,7 +169,10 @@ func (m *Manager) maybeOfflineError(n placement) error {
 
 // leastLoaded returns the first directory with the fewest replicas, like Kafka's LogManager.nextLogDirs. It uses a
 // cordoned directory only if all directories are cordoned, and a full one only if all others are full too.
-func (m *Manager) leastLoaded(online []*directory) *directory {
+//
+// An adding replica goes only to a directory with at least half the free space of the emptiest one. The controller has
+// checked that it fits into each of those.
+func (m *Manager) leastLoaded(online []*directory, adding bool) *directory {
 	open := slices.DeleteFunc(slices.Clone(online), func(d *directory) bool { return d.Cordoned })
 	if len(open) == 0 {
 		open = online
@@ -175,11 +180,24 @@ func (m *Manager) leastLoaded(online []*directory) *directory {
 	if roomy := slices.DeleteFunc(slices.Clone(open), func(d *directory) bool { return d.space.full.Load() }); len(roomy) > 0 {
 		open = roomy
 	}
+	if adding {
+		open = withMostSpace(open)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d := slices.MinFunc(open, func(a, b *directory) int { return a.replicas - b.replicas })
 	d.replicas++
 	return d
+}
+
+// withMostSpace returns the directories with at least half the free space of the emptiest one.
+func withMostSpace(dirs []*directory) []*directory {
+	free, most := map[*directory]int64{}, int64(0)
+	for _, d := range dirs {
+		free[d] = max(d.space.free.Load(), 0)
+		most = max(most, free[d])
+	}
+	return slices.DeleteFunc(slices.Clone(dirs), func(d *directory) bool { return free[d] < most/2 })
 }
 
 // countReplica counts a replica in a directory, which may be nil.

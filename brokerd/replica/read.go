@@ -50,7 +50,7 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 		ListAborted: caller.committed,
 	})
 	if err == nil && info.Records != nil {
-		res.Records, res.Aborted = info.Records, info.Aborted
+		res.Records, res.Aborted, res.next = info.Records, info.Aborted, info.NextOffset
 	}
 	if err := p.endRead(err, f.Offset, res.LeaderEpoch); err != nil {
 		res.Err, res.Records, res.Aborted = err, []byte{}, nil

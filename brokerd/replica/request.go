@@ -119,6 +119,8 @@ type FetchResult struct {
 	LeaderID, LeaderEpoch int32
 	// inSync is true if the caller is in the ISR and the leader has recorded that its log is up to date.
 	inSync bool
+	// next is the offset after Records, if there are any.
+	next int64
 }
 
 // EpochEnd is the end of a leader epoch in a log. Epoch is the highest epoch that is not above the requested one, and

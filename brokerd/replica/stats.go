@@ -3,6 +3,8 @@ package replica
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/skiffmq/skiff/fsm"
 )
 
 // counters holds the totals since the process started.
@@ -38,8 +40,8 @@ type Stats struct {
 	// Partitions counts the open replicas, and Led and Followed count them by role. Failed counts the replicas that
 	// cannot serve requests, including those that could not be opened.
 	Partitions, Led, Followed, Failed int
-	// UnderReplicated counts the led partitions with a replica outside the ISR. UnderMinISR counts those whose ISR is
-	// smaller than min.insync.replicas.
+	// UnderReplicated counts the led partitions with a replica outside the ISR that no reassignment adds. UnderMinISR
+	// counts those whose ISR is smaller than min.insync.replicas.
 	UnderReplicated, UnderMinISR int
 	// FetchFailing counts the followed partitions for which every fetch has failed for some seconds.
 	FetchFailing int
@@ -90,12 +92,12 @@ func (m *Manager) Stats() Stats {
 	s.GivenUp = len(m.GivenUp())
 	for _, p := range m.openPartitions() {
 		s.Partitions++
-		p.count(&s)
+		p.count(&s, m.image.Load())
 	}
 	return s
 }
 
-func (p *Partition) count(s *Stats) {
+func (p *Partition) count(s *Stats, img *fsm.Image) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.uncleanable {
@@ -107,7 +109,10 @@ func (p *Partition) count(s *Stats) {
 	case p.leader != nil:
 		s.Led++
 		if len(p.leader.isr.committed) < len(p.leader.replicas) {
-			s.UnderReplicated++
+			registered, _ := img.Partition(p.id)
+			if now := (fsm.Partition{Replicas: p.leader.replicas, ISR: p.leader.isr.committed, Adding: registered.Adding}); now.UnderReplicated() {
+				s.UnderReplicated++
+			}
 		}
 		if p.leader.underMinISR(p.view()) {
 			s.UnderMinISR++

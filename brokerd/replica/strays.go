@@ -113,6 +113,7 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 		m.logError("cannot move replica to stray/", err)
 		return
 	}
+	m.noteMoved(d, id, past, img)
 	m.purgeSoon()
 	m.logger.Info("replica moved to stray/: it is no longer assigned to this broker", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition, "path", to, "metadata_offset", img.AppliedOffset())
 }

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -20,10 +22,13 @@ const throttleDebtMax = 10 * time.Second
 // For example, at 1 MB/s an idle throttle lets a response of 3 MB through. The burst covers one second of that, so
 // the next transfer waits for two.
 type throttle struct {
+	// burst is the unused time that later transfers may make up for. Zero means one second.
+	burst time.Duration
+
 	mu sync.Mutex
 	// mu guards the following. rate is in bytes per second.
 	rate int64
-	// next is when the next transfer may start. It can be up to one second in the past, which allows a burst.
+	// next is when the next transfer may start. It can be up to burst in the past.
 	next time.Time
 }
 
@@ -40,16 +45,27 @@ func (t *throttle) delay(now time.Time) time.Duration {
 	return t.next.Sub(now)
 }
 
-// record accounts for a completed transfer.
-func (t *throttle) record(bytes int, now time.Time) {
+// isSet reports whether the throttle has a limit.
+func (t *throttle) isSet() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if earliest := now.Add(-time.Second); t.next.Before(earliest) {
+	return t.rate != math.MaxInt64
+}
+
+// cost returns the time that bytes take at the rate, up to throttleDebtMax.
+func (t *throttle) cost(bytes int) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Duration(min(float64(bytes)/float64(max(t.rate, 1)), throttleDebtMax.Seconds()) * float64(time.Second))
+}
+
+// record accounts for a completed transfer.
+func (t *throttle) record(bytes int, now time.Time) {
+	cost := t.cost(bytes)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if earliest := now.Add(-cmp.Or(t.burst, time.Second)); t.next.Before(earliest) {
 		t.next = earliest
-	}
-	cost := throttleDebtMax
-	if seconds := float64(bytes) / float64(max(t.rate, 1)); seconds < throttleDebtMax.Seconds() {
-		cost = time.Duration(seconds * float64(time.Second))
 	}
 	t.next = t.next.Add(cost)
 	if latest := now.Add(throttleDebtMax); t.next.After(latest) {
@@ -57,19 +73,65 @@ func (t *throttle) record(bytes int, now time.Time) {
 	}
 }
 
-// readThrottles loads this broker's leader and follower rates from the dynamic configs.
+// readThrottles loads this broker's limits from the dynamic configs.
 func (m *Manager) readThrottles(img *fsm.Image) {
 	static := m.cfg.Static.On(m.cfg.NodeID)
 	m.sending.set(topicconfig.ServerNumber(img, static, topicconfig.LeaderThrottledRate))
 	m.receiving.set(topicconfig.ServerNumber(img, static, topicconfig.FollowerThrottledRate))
+	rate := topicconfig.ServerNumber(img, static, topicconfig.ReassignmentRate)
+	places := int(topicconfig.ServerNumber(img, static, topicconfig.ReassignmentCopies))
+	m.copiesOut.set(rate, places)
+	m.copiesIn.set(rate, places)
 }
 
-// throttledFor reports whether leader.replication.throttled.rate applies to a follower's fetch. ISR members are never
-// throttled, because that would delay producers and could push them out of the ISR.
-func (p *Partition) throttledFor(follower int32) bool {
+// outsideISR reports whether a follower is outside the ISR. Only then may a limit apply: it would otherwise delay
+// producers, and could push the follower out of the ISR.
+func (p *Partition) outsideISR(follower int32) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.leader != nil && p.settings.LeaderThrottled.Has(p.id.Partition, p.leader.self) && !p.leader.isr.has(follower)
+	return p.leader != nil && !p.leader.isr.has(follower)
+}
+
+// limitsFor reports whether leader.replication.throttled.replicas lists the partition, and whether the follower is so
+// far behind that the high watermark does not wait for it.
+func (p *Partition) limitsFor(follower int32) (listed, behind bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.leader
+	if l == nil || l.followers[follower] == nil {
+		return false, false
+	}
+	behind = !slices.Contains(l.isr.maximal(), follower) && !l.followers[follower].withinLag(l.end, p.view())
+	return p.settings.LeaderThrottled.Has(p.id.Partition, l.self), behind
+}
+
+// readLimited is like Partition.read for a follower outside the ISR. A follower that must wait gets no records. Kafka's
+// throttle replaces the pacing of a copy, so that an operator can also raise the rate with it.
+func (m *Manager) readLimited(p *Partition, f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
+	res, proposal := p.read(f, caller, readLimit{}) // records the position, which may end the pacing
+	if res.Err != nil || res.Diverging != nil {
+		return res, proposal
+	}
+	caller.firstPass = false
+	id, now := copyID{p.id, caller.replicaID}, time.Now()
+	registered, _ := m.image.Load().Partition(p.id)
+	rank, isCopy := copyRank(registered, caller.replicaID)
+	switch listed, behind := p.limitsFor(caller.replicaID); {
+	case listed && m.sending.isSet():
+		if m.sending.delay(now) <= 0 {
+			res, _ = p.read(f, caller, limit)
+			m.sending.record(len(res.Records), now)
+		}
+	case isCopy && behind:
+		if m.copiesOut.delay(id, rank, now) <= 0 {
+			res, _ = p.read(f, caller, limit)
+			m.copiesOut.record(id, transfer{bytes: len(res.Records), end: res.next, high: res.HighWatermark}, now)
+		}
+	default:
+		m.copiesOut.release(id)
+		res, _ = p.read(f, caller, limit)
+	}
+	return res, proposal
 }
 
 // throttledHere reports whether follower.replication.throttled.rate applies to the local replica.
@@ -77,9 +139,50 @@ func (m *Manager) throttledHere(p *Partition) bool {
 	p.mu.Lock()
 	named := p.settings.FollowerThrottled.Has(p.id.Partition, m.cfg.NodeID)
 	p.mu.Unlock()
-	if !named {
+	if !named || !m.receiving.isSet() {
 		return false
 	}
 	registered, ok := m.image.Load().Partition(p.id)
 	return ok && !slices.Contains(registered.ISR, m.cfg.NodeID)
+}
+
+// pacedHere reports whether the local replica is a copy that m.copiesIn limits, and returns its rank.
+func (m *Manager) pacedHere(p *Partition) (rank int, paced bool) {
+	registered, _ := m.image.Load().Partition(p.id)
+	rank, paced = copyRank(registered, m.cfg.NodeID)
+	return rank, paced && !m.throttledHere(p)
+}
+
+// receiveDelay returns how long the next fetch of a partition must wait.
+func (f *fetcher) receiveDelay(a *assignment, now time.Time) time.Duration {
+	if f.lane == laneCopies && !a.caughtUp {
+		if rank, paced := f.m.pacedHere(a.p); paced {
+			return f.m.copiesIn.delay(copyID{a.p.id, f.m.cfg.NodeID}, rank, now)
+		}
+	}
+	if wait := f.m.receiving.delay(now); wait > 0 && f.m.throttledHere(a.p) {
+		return wait
+	}
+	return 0
+}
+
+// recordReceived accounts for the records that a fetch has appended.
+//
+// The leader's high watermark waits for a follower that has reached the log end of its previous fetch; see
+// leader.advance. From then on a delay would stall the producers. The follower does not learn that offset, so it ends
+// the pacing a little earlier: at the previous high watermark, or one fetch before the current one.
+func (f *fetcher) recordReceived(item fetchItem, c fetchedData) {
+	if f.m.throttledHere(item.p) {
+		f.m.receiving.record(len(c.records), time.Now())
+		return
+	}
+	if f.lane != laneCopies || item.caughtUp || c.high < 0 || c.outOfRange || c.diverging != nil {
+		return
+	}
+	id, end := copyID{item.p.id, f.m.cfg.NodeID}, item.p.log.EndOffset()
+	f.m.copiesIn.record(id, transfer{bytes: len(c.records), end: end, high: c.high}, time.Now())
+	item.caughtUp = item.lastHigh > 0 && end >= item.lastHigh || c.high-end <= end-max(item.sent.Offset, c.logStart)
+	if item.lastHigh = c.high; item.caughtUp {
+		f.m.copiesIn.release(id)
+	}
 }

@@ -48,6 +48,16 @@ var brokerOnly = []Key{
 	threads("num.recovery.threads.per.data.dir", "2"),
 	threads("num.replica.fetchers", "1"),
 	{
+		Name: ReassignmentRate, Type: TypeLong, Default: "33554432",
+		Doc: "Maximum bytes per second that a broker sends to the new replicas of reassignments, and that it receives for its own. Records that are produced meanwhile do not count. Replicas with one of Kafka's replication throttles use that instead.",
+		min: 1 << 20, max: math.MaxInt64,
+	},
+	{
+		Name: ReassignmentCopies, Type: TypeInt, Default: "4",
+		Doc: "Maximum number of new replicas of reassignments that a broker sends to at a time, and that it receives. The others wait. Partitions that lack in-sync replicas go first.",
+		min: 1, max: 1000,
+	},
+	{
 		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: TypeLong, Default: "9223372036854775807", Unlisted: true,
 		Doc: "How many bytes a second are copied between log directories.", NoEffect: "replicas do not move between directories while a broker runs",
 		min: 0, max: math.MaxInt64,

@@ -17,6 +17,12 @@ const (
 	FollowerThrottledRate     = "follower.replication.throttled.rate"
 )
 
+// The limits of the replicas that reassignments add. They apply to each broker, separately for sending and receiving.
+const (
+	ReassignmentRate   = "reassignment.max.bytes.per.second"
+	ReassignmentCopies = "reassignment.max.concurrent.copies"
+)
+
 // ReplicaList is a set of replicas of one topic: empty, "*" for all, or ",PARTITION:BROKER,PARTITION:BROKER,".
 type ReplicaList string
 

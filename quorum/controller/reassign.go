@@ -18,6 +18,8 @@ import (
 //	started      [2 3 4 1]  [4]     [1]       [1 2 3]
 //	4 caught up  [2 3 4]    []      []        [2 3 4]
 //
+// A move is refused if the partition does not fit on a broker that must copy it; see room.
+//
 // No task watches the progress, and there is no timeout. The leader's ISR proposal completes the reassignment, so it
 // survives a controller failover. A change of order alone completes immediately.
 func AlterReassignments(img *fsm.Image, env *Env, req *controllerv1.AlterReassignmentsRequest) Decision[*controllerv1.AlterReassignmentsResponse] {
@@ -48,6 +50,7 @@ type moving struct {
 	*view
 	env        *Env
 	keepFactor bool
+	room       room
 	// started and cancelled are counted for the reason text.
 	started, cancelled int
 }
@@ -104,6 +107,12 @@ func (m *moving) start(c *change, target []int32) *controllerv1.Error {
 	}
 	// This may replace a running reassignment. A replica that both reassignments add must still catch up.
 	adding := without(target, without(c.was.Replicas, c.was.Adding...)...)
+	if m.room.img == nil {
+		m.room = newRoom(m.img, m.env.UsageReports)
+	}
+	if err := m.room.admit(c.id, c.was, adding); err != nil {
+		return err
+	}
 	c.removing = without(c.was.Replicas, target...)
 	slices.Sort(adding)
 	slices.Sort(c.removing)

@@ -103,6 +103,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"alter-config": w.cmdAlterConfig, "grow": w.cmdGrow, "reassign": w.cmdReassign, "quota": w.cmdQuota, "feature": w.cmdFeature,
 		"assign-replicas": w.cmdAssignReplicas, "hold": w.cmdHold, "show": w.cmdShow,
 		"elect-longest": w.cmdElectLongest, "diagnose": w.cmdDiagnose,
+		"usage": w.cmdUsage, "describe-usage": w.cmdDescribeUsage,
 	}
 	maps.Copy(commands, w.securityCommands())
 	command, ok := commands[d.Cmd]

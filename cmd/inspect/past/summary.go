@@ -36,7 +36,7 @@ func HealthOf(p fsm.Partition, minISR int) Health {
 		return Leaderless
 	case len(p.ISR) < min(minISR, len(p.Replicas)):
 		return BelowMinISR
-	case len(p.ISR) < len(p.Replicas) && slices.ContainsFunc(p.Replicas, func(id int32) bool { return isOutOfSync(p, id) }):
+	case p.UnderReplicated():
 		return UnderReplicated
 	}
 	return Healthy

@@ -234,7 +234,7 @@ func inspectTopic(img *fsm.Image, t *fsm.Topic) inspectedTopic {
 	for _, p := range t.Partitions() {
 		out.ReplicationFactor = max(out.ReplicationFactor, len(p.Replicas))
 		out.Leaderless += boolToInt(p.Leader < 0)
-		out.UnderReplicated += boolToInt(len(p.ISR) < len(p.Replicas))
+		out.UnderReplicated += boolToInt(p.UnderReplicated())
 	}
 	for _, e := range img.Configs(fsm.TopicResource(t.Name())) {
 		out.Configs[e.Key] = e.Value
