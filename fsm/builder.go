@@ -13,6 +13,7 @@ type imageBuilder struct {
 	brokers     *immutable.SortedMapBuilder[int32, *Broker]
 	controllers *immutable.SortedMapBuilder[int32, *Controller]
 	voters      *immutable.SortedMapBuilder[int32, *QuorumVoter]
+	marks       *immutable.SortedMapBuilder[MarkKey, Mark]
 	topics      topicMap[*Topic]
 	names       *immutable.SortedMapBuilder[string, UUID]
 	configs     *immutable.SortedMapBuilder[ConfigResource, []ConfigEntry]
@@ -34,6 +35,7 @@ func newImageBuilder() *imageBuilder {
 		brokers:     immutable.NewSortedMapBuilder[int32, *Broker](byID),
 		controllers: immutable.NewSortedMapBuilder[int32, *Controller](byID),
 		voters:      immutable.NewSortedMapBuilder[int32, *QuorumVoter](byID),
+		marks:       immutable.NewSortedMapBuilder[MarkKey, Mark](byMark),
 		names:       immutable.NewSortedMapBuilder[string, UUID](byName),
 		configs:     immutable.NewSortedMapBuilder[ConfigResource, []ConfigEntry](byResource),
 		recoveries:  immutable.NewSortedMapBuilder[PartitionID, *RecoveryElection](byPartition),
@@ -92,7 +94,7 @@ func (a *imageBuilder) image(g guard, objects sum) *Image {
 	img.topics, img.names = a.topics, a.names.Map()
 	img.configs, img.recoveries = a.configs.Map(), a.recoveries.Map()
 	img.features, img.quotas, img.responses = a.features.Map(), a.quotas.Map(), a.responses.Map()
-	img.security = a.security.security()
+	img.security, img.marks = a.security.security(), a.marks.Map()
 	a.index.finish()
 	img.index = *a.index.index
 	img.objects = objects

@@ -29,7 +29,7 @@ func Check(img *Image) error {
 func checkObjects(img *Image) error {
 	for _, check := range []func(*Image) *Violation{
 		checkGuardState, checkRegistrations, checkNames, checkTopics, checkConfigs, checkRecoveries, checkFeatures, checkQuotas,
-		checkResponses, checkSecurity, checkVoterCount,
+		checkResponses, checkSecurity, checkVoterCount, checkMarkCount,
 	} {
 		if v := check(img); v != nil {
 			return v
@@ -291,6 +291,9 @@ func (img *Image) sumObjects() sum {
 	}
 	for n := range img.Controllers() {
 		objects = objects.add(n.sum())
+	}
+	for m := range sortedValues(img.marks) {
+		objects = objects.add(m.sum())
 	}
 	for v := range img.QuorumVoters() {
 		objects = objects.add(v.sum())

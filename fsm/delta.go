@@ -32,6 +32,8 @@ type Delta struct {
 	Controllers []int32
 	// Voters are the node ids whose QuorumVoter changed.
 	Voters []int32
+	// Marks lists the marks that were set or deleted.
+	Marks []MarkKey
 	// Recoveries lists the partitions whose RecoveryElection was added, updated or removed.
 	Recoveries []PartitionID
 	// Features lists the features whose level was set.
@@ -74,7 +76,7 @@ type PartitionDelta struct {
 // Empty reports whether nothing but offsets changed.
 func (d *Delta) Empty() bool {
 	return len(d.Brokers)+len(d.Topics)+len(d.Configs)+len(d.Controllers)+len(d.Voters)+len(d.Recoveries)+len(d.Features)+len(d.Quotas) == 0 &&
-		d.Security.empty() && !d.ProducerIDs && !d.Claimed && !d.Confirmed && !d.Answered
+		len(d.Marks) == 0 && d.Security.empty() && !d.ProducerIDs && !d.Claimed && !d.Confirmed && !d.Answered
 }
 
 // sort sorts the lists. Several are filled from Go maps, and all nodes must see the same order.
@@ -84,6 +86,7 @@ func (d *Delta) sort() {
 	slices.SortFunc(d.Configs, compareResources)
 	slices.Sort(d.Controllers)
 	slices.Sort(d.Voters)
+	slices.SortFunc(d.Marks, compareMarks)
 	slices.SortFunc(d.Recoveries, comparePartitions)
 	slices.Sort(d.Features)
 }

@@ -18,6 +18,7 @@ func TestDeltaShows(t *testing.T) {
 		"ControllerClaimed":    func(d *Delta) bool { return d.Claimed },
 		"ControllerRegistered": func(d *Delta) bool { return len(d.Controllers) > 0 },
 		"QuorumVoter":          func(d *Delta) bool { return len(d.Voters) > 0 },
+		"BalanceMark":          func(d *Delta) bool { return len(d.Marks) > 0 },
 		"LineageStarted":       nil,
 		"LineageConfirmed":     func(d *Delta) bool { return d.Confirmed },
 		"RecoveryElected":      func(d *Delta) bool { return len(d.Recoveries) > 0 },
@@ -92,6 +93,7 @@ func oneRecord(tb reporter, w *world, kind string) []record {
 		"DelegationToken":          {"token id=t"},
 		"DeniedCertificate":        {"feature name=skiff.version level=3", "deny name=User:eve"},
 		"RemoveDeniedCertificate":  {"feature name=skiff.version level=3", "deny name=User:eve", "allow name=User:eve"},
+		"BalanceMark":              {"feature name=skiff.version level=3", "mark kind=1 broker=2"},
 		"ClearElr":                 {"change topic=10 isr=1 elr=2", "clear-elr topic=t"},
 	}
 	for added, line := range map[string]string{"AccessControlEntry": "remove-acl id=1", "UserScramCredential": "remove-scram user=ann", "DelegationToken": "remove-token id=t"} {

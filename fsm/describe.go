@@ -28,6 +28,9 @@ func Describe(img *Image) string {
 	for broker := range img.Brokers() {
 		fmt.Fprintf(&b, "broker %d epoch %d %s%s%s%s\n", broker.ID, broker.Epoch, broker.state(), describeRack(broker), describeListeners(broker.Listeners), describeCordonsAndHold(broker))
 	}
+	for m := range sortedValues(img.marks) {
+		fmt.Fprintf(&b, "mark %s %s\n", m.MarkKey, m.word())
+	}
 	for t := range img.Topics() {
 		fmt.Fprintf(&b, "topic %s id %s\n", t.name, t.id)
 		for i, p := range t.Partitions() {

@@ -59,7 +59,7 @@ func Diff(old, now *Image) *Delta {
 		}
 	})
 	d.Quotas = quotaEntities(quotas)
-	d.Security = diffSecurity(&old.security, &now.security)
+	d.Security, d.Marks = diffSecurity(&old.security, &now.security), diffMarks(old, now)
 	d.diffTopics(old, now)
 	d.sort()
 	return d

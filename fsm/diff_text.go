@@ -100,6 +100,9 @@ func (w *changeWalk) registrations() {
 	merge(w.old.voters, w.now.voters, func(id int32, a, b *QuorumVoter) {
 		w.setting("quorum node", fmt.Sprint(id), "voter", a.word(), b.word())
 	})
+	merge(w.old.marks, w.now.marks, func(key MarkKey, a, b Mark) {
+		w.setting("mark", key.String(), "set", a.word(), b.word())
+	})
 	merge(w.old.brokers, w.now.brokers, func(id int32, a, b *Broker) {
 		if a != b {
 			w.object("broker", fmt.Sprint(id), a.words(), b.words())

@@ -93,6 +93,7 @@ const (
 	tokenObject
 	voterObject
 	denialObject
+	markObject
 )
 
 // canonical is the encoding in which objects are hashed. Integers are big endian, and strings and lists have a length

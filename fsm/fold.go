@@ -45,6 +45,7 @@ type fold struct {
 	brokers     map[int32]*Broker
 	controllers map[int32]struct{}
 	voters      map[int32]struct{}
+	marks       map[MarkKey]struct{}
 	configs     map[ConfigResource]struct{}
 	recoveries  map[PartitionID]struct{}
 	features    map[string]struct{}
@@ -134,6 +135,8 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.controllerRegistered(k.ControllerRegistered)
 	case *metadatav1.Record_QuorumVoter:
 		return f.quorumVoter(k.QuorumVoter)
+	case *metadatav1.Record_BalanceMark:
+		return f.balanceMark(k.BalanceMark)
 	case *metadatav1.Record_FeatureLevel:
 		return f.featureLevel(k.FeatureLevel)
 	case *metadatav1.Record_ClearElr:
@@ -208,6 +211,9 @@ func (f *fold) fillDelta(d *Delta) {
 	}
 	for id := range f.voters {
 		d.Voters = append(d.Voters, id)
+	}
+	for key := range f.marks {
+		d.Marks = append(d.Marks, key)
 	}
 	for r := range f.configs {
 		d.Configs = append(d.Configs, r)

@@ -29,6 +29,7 @@ type Image struct {
 	brokers     *immutable.SortedMap[int32, *Broker]
 	controllers *immutable.SortedMap[int32, *Controller]
 	voters      *immutable.SortedMap[int32, *QuorumVoter]
+	marks       *immutable.SortedMap[MarkKey, Mark]
 	topics      topicMap[*Topic]
 	// names maps a topic's name to its id. Invariant: one to one with topics (I10).
 	names   *immutable.SortedMap[string, UUID]
@@ -77,6 +78,7 @@ func newImage(g guard) *Image {
 		brokers:     immutable.NewSortedMap[int32, *Broker](byID),
 		controllers: immutable.NewSortedMap[int32, *Controller](byID),
 		voters:      immutable.NewSortedMap[int32, *QuorumVoter](byID),
+		marks:       immutable.NewSortedMap[MarkKey, Mark](byMark),
 		names:       immutable.NewSortedMap[string, UUID](byName),
 		configs:     immutable.NewSortedMap[ConfigResource, []ConfigEntry](byResource),
 		recoveries:  immutable.NewSortedMap[PartitionID, *RecoveryElection](byPartition),

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"slices"
 
 	"github.com/benbjohnson/immutable"
@@ -63,6 +64,17 @@ func hostKey(broker int32) (key UUID) {
 	return key
 }
 
+// Hosts yields the ids of the brokers that have replicas, in no particular order. They need not be registered.
+func (img *Image) Hosts() iter.Seq[int32] {
+	return func(yield func(int32) bool) {
+		for key := range img.index.hosts.all() {
+			if !yield(int32(binary.BigEndian.Uint32(key[:]))) {
+				return
+			}
+		}
+	}
+}
+
 type compareFunc[K any] func(a, b K) int
 
 // Compare implements immutable.Comparer.
@@ -73,6 +85,7 @@ var (
 	byID        = compareFunc[int32](cmp.Compare[int32])
 	byName      = compareFunc[string](cmp.Compare[string])
 	byResource  = compareFunc[ConfigResource](compareResources)
+	byMark      = compareFunc[MarkKey](compareMarks)
 	byPartition = compareFunc[PartitionID](comparePartitions)
 )
 

@@ -14,7 +14,7 @@ const (
 	Level1 int32 = 1
 	// Level2 adds changes of the quorum's voters, and logins with delegation tokens.
 	Level2 int32 = 2
-	// Level3 adds denied certificates, group configs, ACLs for address ranges, the epoch of a partition's latest unclean election, and transactions.
+	// Level3 adds the balancer's marks, denied certificates, group configs, ACLs for address ranges, the epoch of a partition's latest unclean election, and transactions.
 	Level3 int32 = 3
 	// NewestLevel is the highest level that this build supports.
 	NewestLevel = Level3
@@ -31,6 +31,7 @@ var addedAtLevel = map[protoreflect.FullName]int32{
 
 	"metadata.v1.CONFIG_RESOURCE_TYPE_GROUP":       Level3,
 	"metadata.v1.Partition.unclean_leader_epoch":   Level3,
+	"metadata.v1.Record.balance_mark":              Level3,
 	"metadata.v1.Record.denied_certificate":        Level3,
 	"metadata.v1.Record.remove_denied_certificate": Level3,
 }

@@ -85,7 +85,7 @@ func StartLineage(img *Image, b LineageParams) (*Image, error) {
 			return nil, fmt.Errorf("start lineage: %w", err)
 		}
 	}
-	// Configs, quotas, features, security objects and stored responses are kept.
+	// Configs, quotas, features, security objects, marks and stored responses are kept.
 	next := *img
 	next.guard = g
 	built := a.image(g, sum{})

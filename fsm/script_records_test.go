@@ -162,6 +162,8 @@ func parseRecord(tb reporter, line string) record {
 		}}}
 	case "voter":
 		return parseVoter(f)
+	case "mark":
+		return parseMark(f)
 	case "claimed":
 		return &metadatav1.Record{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
 			NodeId: f.int32("node", 0), DirectoryId: f.uuid("node"), IncarnationId: f.uuid("node"), Nonce: f.uuid("node"),

@@ -62,6 +62,9 @@ func fullImage(tb reporter) *Image {
 	}
 	w.fold(parseRecord(tb, fmt.Sprintf("broker id=6 epoch=%d cordoned=60,61", w.img.NextOffset()-1)))
 	w.fold(parseRecord(tb, "voter node=102 directory=74 address=c4:9093"), parseRecord(tb, "voter node=103"))
+	for _, line := range []string{"kind=1 broker=5 keep-certificate", "kind=2 broker=9 id=90", "kind=3 broker=4", "kind=4 id=10 n=1", "kind=4 id=10 n=256 by-operator"} {
+		w.fold(parseRecord(tb, "mark "+line))
+	}
 	for _, line := range securityLines {
 		w.fold(parseRecord(tb, line))
 	}

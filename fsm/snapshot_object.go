@@ -27,6 +27,7 @@ type snapshotObject struct {
 	scram          *ScramCredential
 	token          *Token
 	denial         *Denial
+	mark           *Mark
 	nextProducerID int64
 }
 
@@ -69,6 +70,8 @@ func objectFromRecord(r *metadatav1.Record) (o snapshotObject, err error) {
 		return tokenObjectFrom(k.DelegationToken)
 	case *metadatav1.Record_DeniedCertificate:
 		return denialObjectFrom(k.DeniedCertificate)
+	case *metadatav1.Record_BalanceMark:
+		return markObjectFrom(k.BalanceMark)
 	case *metadatav1.Record_ProducerIds:
 		if o.nextProducerID = k.ProducerIds.GetNextProducerId(); o.nextProducerID <= 0 {
 			err = fmt.Errorf("next producer id %d must be positive", o.nextProducerID)

@@ -89,6 +89,8 @@ func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
 		return position{rank: 9, id: k.RequestAnswered.GetMetadataOffset()}, nil
 	case *metadatav1.Record_QuorumVoter:
 		return position{rank: 13, id: int64(k.QuorumVoter.GetNodeId())}, nil
+	case *metadatav1.Record_BalanceMark:
+		return markPosition(k.BalanceMark), nil
 	default:
 		if p, ok := securityPosition(r); ok {
 			return p, nil

@@ -103,6 +103,8 @@ func (l loader) load(o *snapshotObject) error {
 	switch {
 	case o.controller != nil:
 		l.controllers.Set(o.controller.ID, o.controller)
+	case o.mark != nil:
+		l.marks.Set(o.mark.MarkKey, *o.mark)
 	case o.voter != nil:
 		l.voters.Set(o.voter.ID, o.voter)
 	case o.broker != nil:

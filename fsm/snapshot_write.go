@@ -50,6 +50,9 @@ func WriteSnapshot(img *Image, w io.Writer) error {
 	for d := range img.Denials() {
 		s.record(&metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: d.Record()}})
 	}
+	for m := range sortedValues(img.marks) {
+		s.record(m.Record())
+	}
 	s.flush()
 	s.frame(trailerFrame, s.trailer(img))
 	if s.err != nil {

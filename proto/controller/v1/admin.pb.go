@@ -1646,6 +1646,699 @@ func (x *HoldBrokerResponse) GetRehearsal() *Rehearsal {
 	return nil
 }
 
+// RemoveBrokersRequest names the brokers to remove.
+type RemoveBrokersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// context of the request.
+	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	// broker_ids need not be registered.
+	BrokerIds []int32 `protobuf:"varint,2,rep,packed,name=broker_ids,json=brokerIds,proto3" json:"broker_ids,omitempty"`
+	// keep_certificate leaves the brokers' certificates valid, so that new brokers can use them.
+	KeepCertificate bool `protobuf:"varint,3,opt,name=keep_certificate,json=keepCertificate,proto3" json:"keep_certificate,omitempty"`
+	// cancel ends the removals and resumes the brokers. Running moves finish.
+	Cancel bool `protobuf:"varint,4,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// validate_only requests a dry run.
+	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveBrokersRequest) Reset() {
+	*x = RemoveBrokersRequest{}
+	mi := &file_controller_v1_admin_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveBrokersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveBrokersRequest) ProtoMessage() {}
+
+func (x *RemoveBrokersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveBrokersRequest.ProtoReflect.Descriptor instead.
+func (*RemoveBrokersRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RemoveBrokersRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *RemoveBrokersRequest) GetBrokerIds() []int32 {
+	if x != nil {
+		return x.BrokerIds
+	}
+	return nil
+}
+
+func (x *RemoveBrokersRequest) GetKeepCertificate() bool {
+	if x != nil {
+		return x.KeepCertificate
+	}
+	return false
+}
+
+func (x *RemoveBrokersRequest) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+func (x *RemoveBrokersRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// RemoveBrokersResponse is the result of RemoveBrokers.
+type RemoveBrokersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// metadata_offset is the offset of the metadata that this response reflects.
+	MetadataOffset int64 `protobuf:"varint,1,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
+	// plan has the moves that empty all brokers that are being removed.
+	Plan *BalancePlan `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
+	// skipped lists the brokers for which there is nothing to remove or to cancel.
+	Skipped []int32 `protobuf:"varint,3,rep,packed,name=skipped,proto3" json:"skipped,omitempty"`
+	// warnings say which certificates cannot be denied, and what to do instead.
+	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// rehearsal is the result of the dry run. It is set only with validate_only.
+	Rehearsal     *Rehearsal `protobuf:"bytes,5,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveBrokersResponse) Reset() {
+	*x = RemoveBrokersResponse{}
+	mi := &file_controller_v1_admin_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveBrokersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveBrokersResponse) ProtoMessage() {}
+
+func (x *RemoveBrokersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveBrokersResponse.ProtoReflect.Descriptor instead.
+func (*RemoveBrokersResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RemoveBrokersResponse) GetMetadataOffset() int64 {
+	if x != nil {
+		return x.MetadataOffset
+	}
+	return 0
+}
+
+func (x *RemoveBrokersResponse) GetPlan() *BalancePlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *RemoveBrokersResponse) GetSkipped() []int32 {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
+func (x *RemoveBrokersResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *RemoveBrokersResponse) GetRehearsal() *Rehearsal {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return nil
+}
+
+// BalancePlan is a list of moves.
+type BalancePlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// moves has the first 1,000 moves, most urgent first.
+	Moves []*BalanceMove `protobuf:"bytes,1,rep,name=moves,proto3" json:"moves,omitempty"`
+	// num_moves counts all moves.
+	NumMoves int32 `protobuf:"varint,2,opt,name=num_moves,json=numMoves,proto3" json:"num_moves,omitempty"`
+	// bytes that all moves copy.
+	Bytes int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// counts_only means that a broker has reported no sizes, so the plan counts replicas and has no bytes.
+	CountsOnly    bool `protobuf:"varint,4,opt,name=counts_only,json=countsOnly,proto3" json:"counts_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BalancePlan) Reset() {
+	*x = BalancePlan{}
+	mi := &file_controller_v1_admin_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BalancePlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BalancePlan) ProtoMessage() {}
+
+func (x *BalancePlan) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BalancePlan.ProtoReflect.Descriptor instead.
+func (*BalancePlan) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *BalancePlan) GetMoves() []*BalanceMove {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+func (x *BalancePlan) GetNumMoves() int32 {
+	if x != nil {
+		return x.NumMoves
+	}
+	return 0
+}
+
+func (x *BalancePlan) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *BalancePlan) GetCountsOnly() bool {
+	if x != nil {
+		return x.CountsOnly
+	}
+	return false
+}
+
+// BalanceMove is the planned reassignment of one partition.
+type BalanceMove struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// topic is the topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// partition_id is 0 or greater.
+	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// from are the replicas before the move.
+	From []int32 `protobuf:"varint,3,rep,packed,name=from,proto3" json:"from,omitempty"`
+	// to are the replicas after the move.
+	To []int32 `protobuf:"varint,4,rep,packed,name=to,proto3" json:"to,omitempty"`
+	// bytes to copy.
+	Bytes int64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// reason for the move.
+	Reason        *v1.Reason `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BalanceMove) Reset() {
+	*x = BalanceMove{}
+	mi := &file_controller_v1_admin_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BalanceMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BalanceMove) ProtoMessage() {}
+
+func (x *BalanceMove) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BalanceMove.ProtoReflect.Descriptor instead.
+func (*BalanceMove) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *BalanceMove) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *BalanceMove) GetPartitionId() int32 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *BalanceMove) GetFrom() []int32 {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *BalanceMove) GetTo() []int32 {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *BalanceMove) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *BalanceMove) GetReason() *v1.Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return nil
+}
+
+// DescribeBalanceRequest asks for the balancer's state.
+type DescribeBalanceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// context of the request.
+	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	// fresh asks for a new plan. Otherwise the response has the balancer's latest one.
+	Fresh         bool `protobuf:"varint,2,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeBalanceRequest) Reset() {
+	*x = DescribeBalanceRequest{}
+	mi := &file_controller_v1_admin_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeBalanceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeBalanceRequest) ProtoMessage() {}
+
+func (x *DescribeBalanceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeBalanceRequest.ProtoReflect.Descriptor instead.
+func (*DescribeBalanceRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *DescribeBalanceRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *DescribeBalanceRequest) GetFresh() bool {
+	if x != nil {
+		return x.Fresh
+	}
+	return false
+}
+
+// DescribeBalanceResponse is the balancer's state.
+type DescribeBalanceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// mode is the effective value of balance.mode.
+	Mode string `protobuf:"bytes,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	// waiting says why the balancer starts no move now. It is empty if nothing holds it back.
+	Waiting string `protobuf:"bytes,2,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// problems say why a removal, the replacement of a dead broker or the relief of a directory cannot finish.
+	Problems []string `protobuf:"bytes,3,rep,name=problems,proto3" json:"problems,omitempty"`
+	// plan has the moves that have not started yet.
+	Plan *BalancePlan `protobuf:"bytes,4,opt,name=plan,proto3" json:"plan,omitempty"`
+	// running counts the reassignments in progress, including those of operators.
+	Running int32 `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
+	// departures lists the brokers that are being emptied, by id.
+	Departures []*BrokerDeparture `protobuf:"bytes,6,rep,name=departures,proto3" json:"departures,omitempty"`
+	// planned_at_ms is when the plan was made, milliseconds since 1970 UTC. It is 0 if there is no plan.
+	PlannedAtMs   int64 `protobuf:"varint,7,opt,name=planned_at_ms,json=plannedAtMs,proto3" json:"planned_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeBalanceResponse) Reset() {
+	*x = DescribeBalanceResponse{}
+	mi := &file_controller_v1_admin_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeBalanceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeBalanceResponse) ProtoMessage() {}
+
+func (x *DescribeBalanceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeBalanceResponse.ProtoReflect.Descriptor instead.
+func (*DescribeBalanceResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *DescribeBalanceResponse) GetMode() string {
+	if x != nil {
+		return x.Mode
+	}
+	return ""
+}
+
+func (x *DescribeBalanceResponse) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
+}
+
+func (x *DescribeBalanceResponse) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *DescribeBalanceResponse) GetPlan() *BalancePlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *DescribeBalanceResponse) GetRunning() int32 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *DescribeBalanceResponse) GetDepartures() []*BrokerDeparture {
+	if x != nil {
+		return x.Departures
+	}
+	return nil
+}
+
+func (x *DescribeBalanceResponse) GetPlannedAtMs() int64 {
+	if x != nil {
+		return x.PlannedAtMs
+	}
+	return 0
+}
+
+// BrokerDeparture is a broker that the balancer empties.
+type BrokerDeparture struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// broker_id of the broker.
+	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
+	// removing is true for a removal, and false for a dead broker, which stays registered.
+	Removing bool `protobuf:"varint,2,opt,name=removing,proto3" json:"removing,omitempty"`
+	// since_ms is when it began, milliseconds since 1970 UTC.
+	SinceMs int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// replicas that the broker still has.
+	Replicas int32 `protobuf:"varint,4,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// bytes of those replicas, as far as known.
+	Bytes         int64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokerDeparture) Reset() {
+	*x = BrokerDeparture{}
+	mi := &file_controller_v1_admin_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokerDeparture) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokerDeparture) ProtoMessage() {}
+
+func (x *BrokerDeparture) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokerDeparture.ProtoReflect.Descriptor instead.
+func (*BrokerDeparture) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *BrokerDeparture) GetBrokerId() int32 {
+	if x != nil {
+		return x.BrokerId
+	}
+	return 0
+}
+
+func (x *BrokerDeparture) GetRemoving() bool {
+	if x != nil {
+		return x.Removing
+	}
+	return false
+}
+
+func (x *BrokerDeparture) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *BrokerDeparture) GetReplicas() int32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *BrokerDeparture) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+// ApplyBalanceRequest asks to start the suggested moves.
+type ApplyBalanceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// context of the request.
+	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	// validate_only requests a dry run.
+	ValidateOnly  bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyBalanceRequest) Reset() {
+	*x = ApplyBalanceRequest{}
+	mi := &file_controller_v1_admin_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyBalanceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyBalanceRequest) ProtoMessage() {}
+
+func (x *ApplyBalanceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyBalanceRequest.ProtoReflect.Descriptor instead.
+func (*ApplyBalanceRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ApplyBalanceRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *ApplyBalanceRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// ApplyBalanceResponse is the result of ApplyBalance.
+type ApplyBalanceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// metadata_offset is the offset of the metadata that this response reflects.
+	MetadataOffset int64 `protobuf:"varint,1,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
+	// started has the moves that began, at most 1,000.
+	Started *BalancePlan `protobuf:"bytes,2,opt,name=started,proto3" json:"started,omitempty"`
+	// remaining counts the suggested moves that did not begin. Repeat the request for them.
+	Remaining int32 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// rehearsal is the result of the dry run. It is set only with validate_only.
+	Rehearsal     *Rehearsal `protobuf:"bytes,4,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyBalanceResponse) Reset() {
+	*x = ApplyBalanceResponse{}
+	mi := &file_controller_v1_admin_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyBalanceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyBalanceResponse) ProtoMessage() {}
+
+func (x *ApplyBalanceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyBalanceResponse.ProtoReflect.Descriptor instead.
+func (*ApplyBalanceResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ApplyBalanceResponse) GetMetadataOffset() int64 {
+	if x != nil {
+		return x.MetadataOffset
+	}
+	return 0
+}
+
+func (x *ApplyBalanceResponse) GetStarted() *BalancePlan {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *ApplyBalanceResponse) GetRemaining() int32 {
+	if x != nil {
+		return x.Remaining
+	}
+	return 0
+}
+
+func (x *ApplyBalanceResponse) GetRehearsal() *Rehearsal {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return nil
+}
+
 // ConfirmLineageRequest asks to end the read-only time of a new lineage.
 type ConfirmLineageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1661,7 +2354,7 @@ type ConfirmLineageRequest struct {
 
 func (x *ConfirmLineageRequest) Reset() {
 	*x = ConfirmLineageRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[21]
+	mi := &file_controller_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +2366,7 @@ func (x *ConfirmLineageRequest) String() string {
 func (*ConfirmLineageRequest) ProtoMessage() {}
 
 func (x *ConfirmLineageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[21]
+	mi := &file_controller_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +2379,7 @@ func (x *ConfirmLineageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmLineageRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmLineageRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ConfirmLineageRequest) GetContext() *RequestContext {
@@ -1733,7 +2426,7 @@ type ConfirmLineageResponse struct {
 
 func (x *ConfirmLineageResponse) Reset() {
 	*x = ConfirmLineageResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[22]
+	mi := &file_controller_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +2438,7 @@ func (x *ConfirmLineageResponse) String() string {
 func (*ConfirmLineageResponse) ProtoMessage() {}
 
 func (x *ConfirmLineageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[22]
+	mi := &file_controller_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +2451,7 @@ func (x *ConfirmLineageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmLineageResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmLineageResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConfirmLineageResponse) GetError() *Error {
@@ -1821,7 +2514,7 @@ type ListAwaitingRequest struct {
 
 func (x *ListAwaitingRequest) Reset() {
 	*x = ListAwaitingRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[23]
+	mi := &file_controller_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +2526,7 @@ func (x *ListAwaitingRequest) String() string {
 func (*ListAwaitingRequest) ProtoMessage() {}
 
 func (x *ListAwaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[23]
+	mi := &file_controller_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +2539,7 @@ func (x *ListAwaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAwaitingRequest.ProtoReflect.Descriptor instead.
 func (*ListAwaitingRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListAwaitingRequest) GetContext() *RequestContext {
@@ -1883,7 +2576,7 @@ type ListAwaitingResponse struct {
 
 func (x *ListAwaitingResponse) Reset() {
 	*x = ListAwaitingResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[24]
+	mi := &file_controller_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +2588,7 @@ func (x *ListAwaitingResponse) String() string {
 func (*ListAwaitingResponse) ProtoMessage() {}
 
 func (x *ListAwaitingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[24]
+	mi := &file_controller_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +2601,7 @@ func (x *ListAwaitingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAwaitingResponse.ProtoReflect.Descriptor instead.
 func (*ListAwaitingResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListAwaitingResponse) GetLineage() *v1.LineageID {
@@ -1993,7 +2686,7 @@ type MissingBroker struct {
 
 func (x *MissingBroker) Reset() {
 	*x = MissingBroker{}
-	mi := &file_controller_v1_admin_proto_msgTypes[25]
+	mi := &file_controller_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2698,7 @@ func (x *MissingBroker) String() string {
 func (*MissingBroker) ProtoMessage() {}
 
 func (x *MissingBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[25]
+	mi := &file_controller_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2711,7 @@ func (x *MissingBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingBroker.ProtoReflect.Descriptor instead.
 func (*MissingBroker) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MissingBroker) GetBrokerId() int32 {
@@ -2077,7 +2770,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_controller_v1_admin_proto_msgTypes[26]
+	mi := &file_controller_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2782,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[26]
+	mi := &file_controller_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2795,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReplicaReport) GetBrokerId() int32 {
@@ -2170,7 +2863,7 @@ type AwaitingPartition struct {
 
 func (x *AwaitingPartition) Reset() {
 	*x = AwaitingPartition{}
-	mi := &file_controller_v1_admin_proto_msgTypes[27]
+	mi := &file_controller_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2875,7 @@ func (x *AwaitingPartition) String() string {
 func (*AwaitingPartition) ProtoMessage() {}
 
 func (x *AwaitingPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[27]
+	mi := &file_controller_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2888,7 @@ func (x *AwaitingPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitingPartition.ProtoReflect.Descriptor instead.
 func (*AwaitingPartition) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AwaitingPartition) GetTopic() string {
@@ -2272,7 +2965,7 @@ type RecoveryElection struct {
 
 func (x *RecoveryElection) Reset() {
 	*x = RecoveryElection{}
-	mi := &file_controller_v1_admin_proto_msgTypes[28]
+	mi := &file_controller_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2284,7 +2977,7 @@ func (x *RecoveryElection) String() string {
 func (*RecoveryElection) ProtoMessage() {}
 
 func (x *RecoveryElection) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[28]
+	mi := &file_controller_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2297,7 +2990,7 @@ func (x *RecoveryElection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveryElection.ProtoReflect.Descriptor instead.
 func (*RecoveryElection) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RecoveryElection) GetTopic() string {
@@ -2373,7 +3066,7 @@ type ElectAwaitingRequest struct {
 
 func (x *ElectAwaitingRequest) Reset() {
 	*x = ElectAwaitingRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[29]
+	mi := &file_controller_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +3078,7 @@ func (x *ElectAwaitingRequest) String() string {
 func (*ElectAwaitingRequest) ProtoMessage() {}
 
 func (x *ElectAwaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[29]
+	mi := &file_controller_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +3091,7 @@ func (x *ElectAwaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectAwaitingRequest.ProtoReflect.Descriptor instead.
 func (*ElectAwaitingRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ElectAwaitingRequest) GetContext() *RequestContext {
@@ -2451,7 +3144,7 @@ type ElectAwaitingResponse struct {
 
 func (x *ElectAwaitingResponse) Reset() {
 	*x = ElectAwaitingResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[30]
+	mi := &file_controller_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +3156,7 @@ func (x *ElectAwaitingResponse) String() string {
 func (*ElectAwaitingResponse) ProtoMessage() {}
 
 func (x *ElectAwaitingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[30]
+	mi := &file_controller_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +3169,7 @@ func (x *ElectAwaitingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectAwaitingResponse.ProtoReflect.Descriptor instead.
 func (*ElectAwaitingResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ElectAwaitingResponse) GetError() *Error {
@@ -2532,7 +3225,7 @@ type ListStraysRequest struct {
 
 func (x *ListStraysRequest) Reset() {
 	*x = ListStraysRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[31]
+	mi := &file_controller_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2544,7 +3237,7 @@ func (x *ListStraysRequest) String() string {
 func (*ListStraysRequest) ProtoMessage() {}
 
 func (x *ListStraysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[31]
+	mi := &file_controller_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2557,7 +3250,7 @@ func (x *ListStraysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStraysRequest.ProtoReflect.Descriptor instead.
 func (*ListStraysRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListStraysRequest) GetContext() *RequestContext {
@@ -2580,7 +3273,7 @@ type ListStraysResponse struct {
 
 func (x *ListStraysResponse) Reset() {
 	*x = ListStraysResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[32]
+	mi := &file_controller_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +3285,7 @@ func (x *ListStraysResponse) String() string {
 func (*ListStraysResponse) ProtoMessage() {}
 
 func (x *ListStraysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[32]
+	mi := &file_controller_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +3298,7 @@ func (x *ListStraysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStraysResponse.ProtoReflect.Descriptor instead.
 func (*ListStraysResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListStraysResponse) GetTopics() []*StrayTopic {
@@ -2641,7 +3334,7 @@ type StrayTopic struct {
 
 func (x *StrayTopic) Reset() {
 	*x = StrayTopic{}
-	mi := &file_controller_v1_admin_proto_msgTypes[33]
+	mi := &file_controller_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +3346,7 @@ func (x *StrayTopic) String() string {
 func (*StrayTopic) ProtoMessage() {}
 
 func (x *StrayTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[33]
+	mi := &file_controller_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +3359,7 @@ func (x *StrayTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StrayTopic.ProtoReflect.Descriptor instead.
 func (*StrayTopic) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StrayTopic) GetTopicId() []byte {
@@ -2721,7 +3414,7 @@ type StrayTopicReplica struct {
 
 func (x *StrayTopicReplica) Reset() {
 	*x = StrayTopicReplica{}
-	mi := &file_controller_v1_admin_proto_msgTypes[34]
+	mi := &file_controller_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2733,7 +3426,7 @@ func (x *StrayTopicReplica) String() string {
 func (*StrayTopicReplica) ProtoMessage() {}
 
 func (x *StrayTopicReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[34]
+	mi := &file_controller_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2746,7 +3439,7 @@ func (x *StrayTopicReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StrayTopicReplica.ProtoReflect.Descriptor instead.
 func (*StrayTopicReplica) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StrayTopicReplica) GetPartitionId() int32 {
@@ -2794,7 +3487,7 @@ type UndeleteTopicRequest struct {
 
 func (x *UndeleteTopicRequest) Reset() {
 	*x = UndeleteTopicRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[35]
+	mi := &file_controller_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2806,7 +3499,7 @@ func (x *UndeleteTopicRequest) String() string {
 func (*UndeleteTopicRequest) ProtoMessage() {}
 
 func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[35]
+	mi := &file_controller_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2819,7 +3512,7 @@ func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UndeleteTopicRequest) GetContext() *RequestContext {
@@ -2880,7 +3573,7 @@ type UndeleteTopicResponse struct {
 
 func (x *UndeleteTopicResponse) Reset() {
 	*x = UndeleteTopicResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[36]
+	mi := &file_controller_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +3585,7 @@ func (x *UndeleteTopicResponse) String() string {
 func (*UndeleteTopicResponse) ProtoMessage() {}
 
 func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[36]
+	mi := &file_controller_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +3598,7 @@ func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UndeleteTopicResponse) GetError() *Error {
@@ -2993,7 +3686,7 @@ type AlterConfigsRequest struct {
 
 func (x *AlterConfigsRequest) Reset() {
 	*x = AlterConfigsRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[37]
+	mi := &file_controller_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3005,7 +3698,7 @@ func (x *AlterConfigsRequest) String() string {
 func (*AlterConfigsRequest) ProtoMessage() {}
 
 func (x *AlterConfigsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[37]
+	mi := &file_controller_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3018,7 +3711,7 @@ func (x *AlterConfigsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConfigsRequest.ProtoReflect.Descriptor instead.
 func (*AlterConfigsRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AlterConfigsRequest) GetContext() *RequestContext {
@@ -3059,7 +3752,7 @@ type AlterConfigsResource struct {
 
 func (x *AlterConfigsResource) Reset() {
 	*x = AlterConfigsResource{}
-	mi := &file_controller_v1_admin_proto_msgTypes[38]
+	mi := &file_controller_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3071,7 +3764,7 @@ func (x *AlterConfigsResource) String() string {
 func (*AlterConfigsResource) ProtoMessage() {}
 
 func (x *AlterConfigsResource) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[38]
+	mi := &file_controller_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3084,7 +3777,7 @@ func (x *AlterConfigsResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConfigsResource.ProtoReflect.Descriptor instead.
 func (*AlterConfigsResource) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AlterConfigsResource) GetType() int32 {
@@ -3130,7 +3823,7 @@ type ConfigChange struct {
 
 func (x *ConfigChange) Reset() {
 	*x = ConfigChange{}
-	mi := &file_controller_v1_admin_proto_msgTypes[39]
+	mi := &file_controller_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3835,7 @@ func (x *ConfigChange) String() string {
 func (*ConfigChange) ProtoMessage() {}
 
 func (x *ConfigChange) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[39]
+	mi := &file_controller_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3848,7 @@ func (x *ConfigChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigChange.ProtoReflect.Descriptor instead.
 func (*ConfigChange) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ConfigChange) GetKey() string {
@@ -3194,7 +3887,7 @@ type AlterConfigsResponse struct {
 
 func (x *AlterConfigsResponse) Reset() {
 	*x = AlterConfigsResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[40]
+	mi := &file_controller_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3206,7 +3899,7 @@ func (x *AlterConfigsResponse) String() string {
 func (*AlterConfigsResponse) ProtoMessage() {}
 
 func (x *AlterConfigsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[40]
+	mi := &file_controller_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3219,7 +3912,7 @@ func (x *AlterConfigsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConfigsResponse.ProtoReflect.Descriptor instead.
 func (*AlterConfigsResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AlterConfigsResponse) GetResources() []*AlterConfigsResult {
@@ -3258,7 +3951,7 @@ type AlterConfigsResult struct {
 
 func (x *AlterConfigsResult) Reset() {
 	*x = AlterConfigsResult{}
-	mi := &file_controller_v1_admin_proto_msgTypes[41]
+	mi := &file_controller_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3963,7 @@ func (x *AlterConfigsResult) String() string {
 func (*AlterConfigsResult) ProtoMessage() {}
 
 func (x *AlterConfigsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[41]
+	mi := &file_controller_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3976,7 @@ func (x *AlterConfigsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConfigsResult.ProtoReflect.Descriptor instead.
 func (*AlterConfigsResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AlterConfigsResult) GetType() int32 {
@@ -3322,7 +4015,7 @@ type CreatePartitionsRequest struct {
 
 func (x *CreatePartitionsRequest) Reset() {
 	*x = CreatePartitionsRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[42]
+	mi := &file_controller_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +4027,7 @@ func (x *CreatePartitionsRequest) String() string {
 func (*CreatePartitionsRequest) ProtoMessage() {}
 
 func (x *CreatePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[42]
+	mi := &file_controller_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +4040,7 @@ func (x *CreatePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*CreatePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CreatePartitionsRequest) GetContext() *RequestContext {
@@ -3388,7 +4081,7 @@ type GrowingTopic struct {
 
 func (x *GrowingTopic) Reset() {
 	*x = GrowingTopic{}
-	mi := &file_controller_v1_admin_proto_msgTypes[43]
+	mi := &file_controller_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +4093,7 @@ func (x *GrowingTopic) String() string {
 func (*GrowingTopic) ProtoMessage() {}
 
 func (x *GrowingTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[43]
+	mi := &file_controller_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +4106,7 @@ func (x *GrowingTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowingTopic.ProtoReflect.Descriptor instead.
 func (*GrowingTopic) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GrowingTopic) GetName() string {
@@ -3461,7 +4154,7 @@ type CreatePartitionsResponse struct {
 
 func (x *CreatePartitionsResponse) Reset() {
 	*x = CreatePartitionsResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[44]
+	mi := &file_controller_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3473,7 +4166,7 @@ func (x *CreatePartitionsResponse) String() string {
 func (*CreatePartitionsResponse) ProtoMessage() {}
 
 func (x *CreatePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[44]
+	mi := &file_controller_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3486,7 +4179,7 @@ func (x *CreatePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*CreatePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CreatePartitionsResponse) GetTopics() []*CreatePartitionsResult {
@@ -3532,7 +4225,7 @@ type CreatePartitionsResult struct {
 
 func (x *CreatePartitionsResult) Reset() {
 	*x = CreatePartitionsResult{}
-	mi := &file_controller_v1_admin_proto_msgTypes[45]
+	mi := &file_controller_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +4237,7 @@ func (x *CreatePartitionsResult) String() string {
 func (*CreatePartitionsResult) ProtoMessage() {}
 
 func (x *CreatePartitionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[45]
+	mi := &file_controller_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +4250,7 @@ func (x *CreatePartitionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitionsResult.ProtoReflect.Descriptor instead.
 func (*CreatePartitionsResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CreatePartitionsResult) GetName() string {
@@ -3598,7 +4291,7 @@ type AlterReassignmentsRequest struct {
 
 func (x *AlterReassignmentsRequest) Reset() {
 	*x = AlterReassignmentsRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[46]
+	mi := &file_controller_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +4303,7 @@ func (x *AlterReassignmentsRequest) String() string {
 func (*AlterReassignmentsRequest) ProtoMessage() {}
 
 func (x *AlterReassignmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[46]
+	mi := &file_controller_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +4316,7 @@ func (x *AlterReassignmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterReassignmentsRequest.ProtoReflect.Descriptor instead.
 func (*AlterReassignmentsRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AlterReassignmentsRequest) GetContext() *RequestContext {
@@ -3669,7 +4362,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_controller_v1_admin_proto_msgTypes[47]
+	mi := &file_controller_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3681,7 +4374,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[47]
+	mi := &file_controller_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +4387,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Reassignment) GetTopic() string {
@@ -3733,7 +4426,7 @@ type AlterReassignmentsResponse struct {
 
 func (x *AlterReassignmentsResponse) Reset() {
 	*x = AlterReassignmentsResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[48]
+	mi := &file_controller_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3745,7 +4438,7 @@ func (x *AlterReassignmentsResponse) String() string {
 func (*AlterReassignmentsResponse) ProtoMessage() {}
 
 func (x *AlterReassignmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[48]
+	mi := &file_controller_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3758,7 +4451,7 @@ func (x *AlterReassignmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterReassignmentsResponse.ProtoReflect.Descriptor instead.
 func (*AlterReassignmentsResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AlterReassignmentsResponse) GetPartitions() []*ReassignmentResult {
@@ -3797,7 +4490,7 @@ type ReassignmentResult struct {
 
 func (x *ReassignmentResult) Reset() {
 	*x = ReassignmentResult{}
-	mi := &file_controller_v1_admin_proto_msgTypes[49]
+	mi := &file_controller_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +4502,7 @@ func (x *ReassignmentResult) String() string {
 func (*ReassignmentResult) ProtoMessage() {}
 
 func (x *ReassignmentResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[49]
+	mi := &file_controller_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +4515,7 @@ func (x *ReassignmentResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignmentResult.ProtoReflect.Descriptor instead.
 func (*ReassignmentResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReassignmentResult) GetTopic() string {
@@ -3861,7 +4554,7 @@ type AlterClientQuotasRequest struct {
 
 func (x *AlterClientQuotasRequest) Reset() {
 	*x = AlterClientQuotasRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[50]
+	mi := &file_controller_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3873,7 +4566,7 @@ func (x *AlterClientQuotasRequest) String() string {
 func (*AlterClientQuotasRequest) ProtoMessage() {}
 
 func (x *AlterClientQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[50]
+	mi := &file_controller_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3886,7 +4579,7 @@ func (x *AlterClientQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterClientQuotasRequest.ProtoReflect.Descriptor instead.
 func (*AlterClientQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AlterClientQuotasRequest) GetContext() *RequestContext {
@@ -3923,7 +4616,7 @@ type AlterQuotas struct {
 
 func (x *AlterQuotas) Reset() {
 	*x = AlterQuotas{}
-	mi := &file_controller_v1_admin_proto_msgTypes[51]
+	mi := &file_controller_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4628,7 @@ func (x *AlterQuotas) String() string {
 func (*AlterQuotas) ProtoMessage() {}
 
 func (x *AlterQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[51]
+	mi := &file_controller_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4641,7 @@ func (x *AlterQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotas.ProtoReflect.Descriptor instead.
 func (*AlterQuotas) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AlterQuotas) GetEntity() []*v1.QuotaEntity {
@@ -3978,7 +4671,7 @@ type QuotaChange struct {
 
 func (x *QuotaChange) Reset() {
 	*x = QuotaChange{}
-	mi := &file_controller_v1_admin_proto_msgTypes[52]
+	mi := &file_controller_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3990,7 +4683,7 @@ func (x *QuotaChange) String() string {
 func (*QuotaChange) ProtoMessage() {}
 
 func (x *QuotaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[52]
+	mi := &file_controller_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4003,7 +4696,7 @@ func (x *QuotaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaChange.ProtoReflect.Descriptor instead.
 func (*QuotaChange) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *QuotaChange) GetKey() string {
@@ -4035,7 +4728,7 @@ type AlterClientQuotasResponse struct {
 
 func (x *AlterClientQuotasResponse) Reset() {
 	*x = AlterClientQuotasResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[53]
+	mi := &file_controller_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4047,7 +4740,7 @@ func (x *AlterClientQuotasResponse) String() string {
 func (*AlterClientQuotasResponse) ProtoMessage() {}
 
 func (x *AlterClientQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[53]
+	mi := &file_controller_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4060,7 +4753,7 @@ func (x *AlterClientQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterClientQuotasResponse.ProtoReflect.Descriptor instead.
 func (*AlterClientQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AlterClientQuotasResponse) GetEntries() []*AlterQuotasResult {
@@ -4097,7 +4790,7 @@ type AlterQuotasResult struct {
 
 func (x *AlterQuotasResult) Reset() {
 	*x = AlterQuotasResult{}
-	mi := &file_controller_v1_admin_proto_msgTypes[54]
+	mi := &file_controller_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4802,7 @@ func (x *AlterQuotasResult) String() string {
 func (*AlterQuotasResult) ProtoMessage() {}
 
 func (x *AlterQuotasResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[54]
+	mi := &file_controller_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4815,7 @@ func (x *AlterQuotasResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasResult.ProtoReflect.Descriptor instead.
 func (*AlterQuotasResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AlterQuotasResult) GetEntity() []*v1.QuotaEntity {
@@ -4156,7 +4849,7 @@ type UpdateFeaturesRequest struct {
 
 func (x *UpdateFeaturesRequest) Reset() {
 	*x = UpdateFeaturesRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[55]
+	mi := &file_controller_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4861,7 @@ func (x *UpdateFeaturesRequest) String() string {
 func (*UpdateFeaturesRequest) ProtoMessage() {}
 
 func (x *UpdateFeaturesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[55]
+	mi := &file_controller_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4874,7 @@ func (x *UpdateFeaturesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateFeaturesRequest.ProtoReflect.Descriptor instead.
 func (*UpdateFeaturesRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *UpdateFeaturesRequest) GetContext() *RequestContext {
@@ -4227,7 +4920,7 @@ type FeatureUpdate struct {
 
 func (x *FeatureUpdate) Reset() {
 	*x = FeatureUpdate{}
-	mi := &file_controller_v1_admin_proto_msgTypes[56]
+	mi := &file_controller_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4239,7 +4932,7 @@ func (x *FeatureUpdate) String() string {
 func (*FeatureUpdate) ProtoMessage() {}
 
 func (x *FeatureUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[56]
+	mi := &file_controller_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4252,7 +4945,7 @@ func (x *FeatureUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeatureUpdate.ProtoReflect.Descriptor instead.
 func (*FeatureUpdate) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FeatureUpdate) GetName() string {
@@ -4291,7 +4984,7 @@ type UpdateFeaturesResponse struct {
 
 func (x *UpdateFeaturesResponse) Reset() {
 	*x = UpdateFeaturesResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[57]
+	mi := &file_controller_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4303,7 +4996,7 @@ func (x *UpdateFeaturesResponse) String() string {
 func (*UpdateFeaturesResponse) ProtoMessage() {}
 
 func (x *UpdateFeaturesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[57]
+	mi := &file_controller_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4316,7 +5009,7 @@ func (x *UpdateFeaturesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateFeaturesResponse.ProtoReflect.Descriptor instead.
 func (*UpdateFeaturesResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *UpdateFeaturesResponse) GetFeatures() []*FeatureUpdateResult {
@@ -4353,7 +5046,7 @@ type FeatureUpdateResult struct {
 
 func (x *FeatureUpdateResult) Reset() {
 	*x = FeatureUpdateResult{}
-	mi := &file_controller_v1_admin_proto_msgTypes[58]
+	mi := &file_controller_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +5058,7 @@ func (x *FeatureUpdateResult) String() string {
 func (*FeatureUpdateResult) ProtoMessage() {}
 
 func (x *FeatureUpdateResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[58]
+	mi := &file_controller_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +5071,7 @@ func (x *FeatureUpdateResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeatureUpdateResult.ProtoReflect.Descriptor instead.
 func (*FeatureUpdateResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FeatureUpdateResult) GetName() string {
@@ -4422,7 +5115,7 @@ type Rehearsal struct {
 
 func (x *Rehearsal) Reset() {
 	*x = Rehearsal{}
-	mi := &file_controller_v1_admin_proto_msgTypes[59]
+	mi := &file_controller_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4434,7 +5127,7 @@ func (x *Rehearsal) String() string {
 func (*Rehearsal) ProtoMessage() {}
 
 func (x *Rehearsal) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[59]
+	mi := &file_controller_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4447,7 +5140,7 @@ func (x *Rehearsal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rehearsal.ProtoReflect.Descriptor instead.
 func (*Rehearsal) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Rehearsal) GetMetadataOffset() int64 {
@@ -4528,7 +5221,7 @@ type RehearsedValue struct {
 
 func (x *RehearsedValue) Reset() {
 	*x = RehearsedValue{}
-	mi := &file_controller_v1_admin_proto_msgTypes[60]
+	mi := &file_controller_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +5233,7 @@ func (x *RehearsedValue) String() string {
 func (*RehearsedValue) ProtoMessage() {}
 
 func (x *RehearsedValue) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[60]
+	mi := &file_controller_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +5246,7 @@ func (x *RehearsedValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearsedValue.ProtoReflect.Descriptor instead.
 func (*RehearsedValue) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RehearsedValue) GetName() string {
@@ -4594,7 +5287,7 @@ type RehearsedPartition struct {
 
 func (x *RehearsedPartition) Reset() {
 	*x = RehearsedPartition{}
-	mi := &file_controller_v1_admin_proto_msgTypes[61]
+	mi := &file_controller_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +5299,7 @@ func (x *RehearsedPartition) String() string {
 func (*RehearsedPartition) ProtoMessage() {}
 
 func (x *RehearsedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[61]
+	mi := &file_controller_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +5312,7 @@ func (x *RehearsedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearsedPartition.ProtoReflect.Descriptor instead.
 func (*RehearsedPartition) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RehearsedPartition) GetTopic() string {
@@ -4673,7 +5366,7 @@ type RehearsedState struct {
 
 func (x *RehearsedState) Reset() {
 	*x = RehearsedState{}
-	mi := &file_controller_v1_admin_proto_msgTypes[62]
+	mi := &file_controller_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4685,7 +5378,7 @@ func (x *RehearsedState) String() string {
 func (*RehearsedState) ProtoMessage() {}
 
 func (x *RehearsedState) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[62]
+	mi := &file_controller_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4698,7 +5391,7 @@ func (x *RehearsedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearsedState.ProtoReflect.Descriptor instead.
 func (*RehearsedState) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RehearsedState) GetLeader() int32 {
@@ -4771,7 +5464,7 @@ type RehearsedBroker struct {
 
 func (x *RehearsedBroker) Reset() {
 	*x = RehearsedBroker{}
-	mi := &file_controller_v1_admin_proto_msgTypes[63]
+	mi := &file_controller_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +5476,7 @@ func (x *RehearsedBroker) String() string {
 func (*RehearsedBroker) ProtoMessage() {}
 
 func (x *RehearsedBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[63]
+	mi := &file_controller_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +5489,7 @@ func (x *RehearsedBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearsedBroker.ProtoReflect.Descriptor instead.
 func (*RehearsedBroker) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RehearsedBroker) GetBrokerId() int32 {
@@ -4862,7 +5555,7 @@ type RehearsedCluster struct {
 
 func (x *RehearsedCluster) Reset() {
 	*x = RehearsedCluster{}
-	mi := &file_controller_v1_admin_proto_msgTypes[64]
+	mi := &file_controller_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +5567,7 @@ func (x *RehearsedCluster) String() string {
 func (*RehearsedCluster) ProtoMessage() {}
 
 func (x *RehearsedCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[64]
+	mi := &file_controller_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +5580,7 @@ func (x *RehearsedCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearsedCluster.ProtoReflect.Descriptor instead.
 func (*RehearsedCluster) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RehearsedCluster) GetLeaderless() int32 {
@@ -4947,7 +5640,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_controller_v1_admin_proto_msgTypes[65]
+	mi := &file_controller_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4959,7 +5652,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[65]
+	mi := &file_controller_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4972,7 +5665,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DiagnoseRequest) GetContext() *RequestContext {
@@ -5011,7 +5704,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_controller_v1_admin_proto_msgTypes[66]
+	mi := &file_controller_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5023,7 +5716,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[66]
+	mi := &file_controller_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5036,7 +5729,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DiagnoseResponse) GetLeaderless() []*LeaderlessPartition {
@@ -5079,7 +5772,7 @@ type LeaderlessPartition struct {
 
 func (x *LeaderlessPartition) Reset() {
 	*x = LeaderlessPartition{}
-	mi := &file_controller_v1_admin_proto_msgTypes[67]
+	mi := &file_controller_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5091,7 +5784,7 @@ func (x *LeaderlessPartition) String() string {
 func (*LeaderlessPartition) ProtoMessage() {}
 
 func (x *LeaderlessPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_admin_proto_msgTypes[67]
+	mi := &file_controller_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5104,7 +5797,7 @@ func (x *LeaderlessPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderlessPartition.ProtoReflect.Descriptor instead.
 func (*LeaderlessPartition) Descriptor() ([]byte, []int) {
-	return file_controller_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaderlessPartition) GetPartitionId() int32 {
@@ -5248,7 +5941,60 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x18\n" +
 	"\aalready\x18\x03 \x01(\bR\aalready\x12+\n" +
 	"\x11remaining_leaders\x18\x04 \x01(\x05R\x10remainingLeaders\x126\n" +
-	"\trehearsal\x18\x0f \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xa7\x01\n" +
+	"\trehearsal\x18\x0f \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xd6\x01\n" +
+	"\x14RemoveBrokersRequest\x127\n" +
+	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x1d\n" +
+	"\n" +
+	"broker_ids\x18\x02 \x03(\x05R\tbrokerIds\x12)\n" +
+	"\x10keep_certificate\x18\x03 \x01(\bR\x0fkeepCertificate\x12\x16\n" +
+	"\x06cancel\x18\x04 \x01(\bR\x06cancel\x12#\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xde\x01\n" +
+	"\x15RemoveBrokersResponse\x12'\n" +
+	"\x0fmetadata_offset\x18\x01 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\x04plan\x18\x02 \x01(\v2\x1a.controller.v1.BalancePlanR\x04plan\x12\x18\n" +
+	"\askipped\x18\x03 \x03(\x05R\askipped\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x126\n" +
+	"\trehearsal\x18\x05 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\x93\x01\n" +
+	"\vBalancePlan\x120\n" +
+	"\x05moves\x18\x01 \x03(\v2\x1a.controller.v1.BalanceMoveR\x05moves\x12\x1b\n" +
+	"\tnum_moves\x18\x02 \x01(\x05R\bnumMoves\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1f\n" +
+	"\vcounts_only\x18\x04 \x01(\bR\n" +
+	"countsOnly\"\xad\x01\n" +
+	"\vBalanceMove\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12\x12\n" +
+	"\x04from\x18\x03 \x03(\x05R\x04from\x12\x0e\n" +
+	"\x02to\x18\x04 \x03(\x05R\x02to\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12+\n" +
+	"\x06reason\x18\x06 \x01(\v2\x13.metadata.v1.ReasonR\x06reason\"g\n" +
+	"\x16DescribeBalanceRequest\x127\n" +
+	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x14\n" +
+	"\x05fresh\x18\x02 \x01(\bR\x05fresh\"\x91\x02\n" +
+	"\x17DescribeBalanceResponse\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x18\n" +
+	"\awaiting\x18\x02 \x01(\tR\awaiting\x12\x1a\n" +
+	"\bproblems\x18\x03 \x03(\tR\bproblems\x12.\n" +
+	"\x04plan\x18\x04 \x01(\v2\x1a.controller.v1.BalancePlanR\x04plan\x12\x18\n" +
+	"\arunning\x18\x05 \x01(\x05R\arunning\x12>\n" +
+	"\n" +
+	"departures\x18\x06 \x03(\v2\x1e.controller.v1.BrokerDepartureR\n" +
+	"departures\x12\"\n" +
+	"\rplanned_at_ms\x18\a \x01(\x03R\vplannedAtMs\"\x97\x01\n" +
+	"\x0fBrokerDeparture\x12\x1b\n" +
+	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x1a\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x12\x1a\n" +
+	"\breplicas\x18\x04 \x01(\x05R\breplicas\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\"s\n" +
+	"\x13ApplyBalanceRequest\x127\n" +
+	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12#\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\xcb\x01\n" +
+	"\x14ApplyBalanceResponse\x12'\n" +
+	"\x0fmetadata_offset\x18\x01 \x01(\x03R\x0emetadataOffset\x124\n" +
+	"\astarted\x18\x02 \x01(\v2\x1a.controller.v1.BalancePlanR\astarted\x12\x1c\n" +
+	"\tremaining\x18\x03 \x01(\x05R\tremaining\x126\n" +
+	"\trehearsal\x18\x04 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xa7\x01\n" +
 	"\x15ConfirmLineageRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x120\n" +
 	"\alineage\x18\x02 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12#\n" +
@@ -5534,7 +6280,7 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x1fFEATURE_UPDATE_TYPE_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bFEATURE_UPDATE_TYPE_UPGRADE\x10\x01\x12&\n" +
 	"\"FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE\x10\x02\x12(\n" +
-	"$FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE\x10\x032\xad\f\n" +
+	"$FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE\x10\x032\xc4\x0e\n" +
 	"\fAdminService\x12W\n" +
 	"\fCreateTopics\x12\".controller.v1.CreateTopicsRequest\x1a#.controller.v1.CreateTopicsResponse\x12W\n" +
 	"\fDeleteTopics\x12\".controller.v1.DeleteTopicsRequest\x1a#.controller.v1.DeleteTopicsResponse\x12W\n" +
@@ -5547,7 +6293,10 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x11AlterClientQuotas\x12'.controller.v1.AlterClientQuotasRequest\x1a(.controller.v1.AlterClientQuotasResponse\x12]\n" +
 	"\x0eUpdateFeatures\x12$.controller.v1.UpdateFeaturesRequest\x1a%.controller.v1.UpdateFeaturesResponse\x12Q\n" +
 	"\n" +
-	"HoldBroker\x12 .controller.v1.HoldBrokerRequest\x1a!.controller.v1.HoldBrokerResponse\x12]\n" +
+	"HoldBroker\x12 .controller.v1.HoldBrokerRequest\x1a!.controller.v1.HoldBrokerResponse\x12Z\n" +
+	"\rRemoveBrokers\x12#.controller.v1.RemoveBrokersRequest\x1a$.controller.v1.RemoveBrokersResponse\x12`\n" +
+	"\x0fDescribeBalance\x12%.controller.v1.DescribeBalanceRequest\x1a&.controller.v1.DescribeBalanceResponse\x12W\n" +
+	"\fApplyBalance\x12\".controller.v1.ApplyBalanceRequest\x1a#.controller.v1.ApplyBalanceResponse\x12]\n" +
 	"\x0eConfirmLineage\x12$.controller.v1.ConfirmLineageRequest\x1a%.controller.v1.ConfirmLineageResponse\x12W\n" +
 	"\fListAwaiting\x12\".controller.v1.ListAwaitingRequest\x1a#.controller.v1.ListAwaitingResponse\x12Z\n" +
 	"\rElectAwaiting\x12#.controller.v1.ElectAwaitingRequest\x1a$.controller.v1.ElectAwaitingResponse\x12Q\n" +
@@ -5569,7 +6318,7 @@ func file_controller_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_controller_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_controller_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_controller_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_controller_v1_admin_proto_goTypes = []any{
 	(ElectionType)(0),                  // 0: controller.v1.ElectionType
 	(ConfigOperation)(0),               // 1: controller.v1.ConfigOperation
@@ -5595,65 +6344,75 @@ var file_controller_v1_admin_proto_goTypes = []any{
 	(*UnregisterBrokerResponse)(nil),   // 21: controller.v1.UnregisterBrokerResponse
 	(*HoldBrokerRequest)(nil),          // 22: controller.v1.HoldBrokerRequest
 	(*HoldBrokerResponse)(nil),         // 23: controller.v1.HoldBrokerResponse
-	(*ConfirmLineageRequest)(nil),      // 24: controller.v1.ConfirmLineageRequest
-	(*ConfirmLineageResponse)(nil),     // 25: controller.v1.ConfirmLineageResponse
-	(*ListAwaitingRequest)(nil),        // 26: controller.v1.ListAwaitingRequest
-	(*ListAwaitingResponse)(nil),       // 27: controller.v1.ListAwaitingResponse
-	(*MissingBroker)(nil),              // 28: controller.v1.MissingBroker
-	(*ReplicaReport)(nil),              // 29: controller.v1.ReplicaReport
-	(*AwaitingPartition)(nil),          // 30: controller.v1.AwaitingPartition
-	(*RecoveryElection)(nil),           // 31: controller.v1.RecoveryElection
-	(*ElectAwaitingRequest)(nil),       // 32: controller.v1.ElectAwaitingRequest
-	(*ElectAwaitingResponse)(nil),      // 33: controller.v1.ElectAwaitingResponse
-	(*ListStraysRequest)(nil),          // 34: controller.v1.ListStraysRequest
-	(*ListStraysResponse)(nil),         // 35: controller.v1.ListStraysResponse
-	(*StrayTopic)(nil),                 // 36: controller.v1.StrayTopic
-	(*StrayTopicReplica)(nil),          // 37: controller.v1.StrayTopicReplica
-	(*UndeleteTopicRequest)(nil),       // 38: controller.v1.UndeleteTopicRequest
-	(*UndeleteTopicResponse)(nil),      // 39: controller.v1.UndeleteTopicResponse
-	(*AlterConfigsRequest)(nil),        // 40: controller.v1.AlterConfigsRequest
-	(*AlterConfigsResource)(nil),       // 41: controller.v1.AlterConfigsResource
-	(*ConfigChange)(nil),               // 42: controller.v1.ConfigChange
-	(*AlterConfigsResponse)(nil),       // 43: controller.v1.AlterConfigsResponse
-	(*AlterConfigsResult)(nil),         // 44: controller.v1.AlterConfigsResult
-	(*CreatePartitionsRequest)(nil),    // 45: controller.v1.CreatePartitionsRequest
-	(*GrowingTopic)(nil),               // 46: controller.v1.GrowingTopic
-	(*CreatePartitionsResponse)(nil),   // 47: controller.v1.CreatePartitionsResponse
-	(*CreatePartitionsResult)(nil),     // 48: controller.v1.CreatePartitionsResult
-	(*AlterReassignmentsRequest)(nil),  // 49: controller.v1.AlterReassignmentsRequest
-	(*Reassignment)(nil),               // 50: controller.v1.Reassignment
-	(*AlterReassignmentsResponse)(nil), // 51: controller.v1.AlterReassignmentsResponse
-	(*ReassignmentResult)(nil),         // 52: controller.v1.ReassignmentResult
-	(*AlterClientQuotasRequest)(nil),   // 53: controller.v1.AlterClientQuotasRequest
-	(*AlterQuotas)(nil),                // 54: controller.v1.AlterQuotas
-	(*QuotaChange)(nil),                // 55: controller.v1.QuotaChange
-	(*AlterClientQuotasResponse)(nil),  // 56: controller.v1.AlterClientQuotasResponse
-	(*AlterQuotasResult)(nil),          // 57: controller.v1.AlterQuotasResult
-	(*UpdateFeaturesRequest)(nil),      // 58: controller.v1.UpdateFeaturesRequest
-	(*FeatureUpdate)(nil),              // 59: controller.v1.FeatureUpdate
-	(*UpdateFeaturesResponse)(nil),     // 60: controller.v1.UpdateFeaturesResponse
-	(*FeatureUpdateResult)(nil),        // 61: controller.v1.FeatureUpdateResult
-	(*Rehearsal)(nil),                  // 62: controller.v1.Rehearsal
-	(*RehearsedValue)(nil),             // 63: controller.v1.RehearsedValue
-	(*RehearsedPartition)(nil),         // 64: controller.v1.RehearsedPartition
-	(*RehearsedState)(nil),             // 65: controller.v1.RehearsedState
-	(*RehearsedBroker)(nil),            // 66: controller.v1.RehearsedBroker
-	(*RehearsedCluster)(nil),           // 67: controller.v1.RehearsedCluster
-	(*DiagnoseRequest)(nil),            // 68: controller.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),           // 69: controller.v1.DiagnoseResponse
-	(*LeaderlessPartition)(nil),        // 70: controller.v1.LeaderlessPartition
-	(*v1.Cause)(nil),                   // 71: metadata.v1.Cause
-	(*Error)(nil),                      // 72: controller.v1.Error
-	(v1.BrokerHold)(0),                 // 73: metadata.v1.BrokerHold
-	(*v1.LineageID)(nil),               // 74: metadata.v1.LineageID
-	(*v1.BrokerIDs)(nil),               // 75: metadata.v1.BrokerIDs
-	(*v1.QuotaEntity)(nil),             // 76: metadata.v1.QuotaEntity
-	(*v1.Record)(nil),                  // 77: metadata.v1.Record
-	(*DescribeUsageRequest)(nil),       // 78: controller.v1.DescribeUsageRequest
-	(*DescribeUsageResponse)(nil),      // 79: controller.v1.DescribeUsageResponse
+	(*RemoveBrokersRequest)(nil),       // 24: controller.v1.RemoveBrokersRequest
+	(*RemoveBrokersResponse)(nil),      // 25: controller.v1.RemoveBrokersResponse
+	(*BalancePlan)(nil),                // 26: controller.v1.BalancePlan
+	(*BalanceMove)(nil),                // 27: controller.v1.BalanceMove
+	(*DescribeBalanceRequest)(nil),     // 28: controller.v1.DescribeBalanceRequest
+	(*DescribeBalanceResponse)(nil),    // 29: controller.v1.DescribeBalanceResponse
+	(*BrokerDeparture)(nil),            // 30: controller.v1.BrokerDeparture
+	(*ApplyBalanceRequest)(nil),        // 31: controller.v1.ApplyBalanceRequest
+	(*ApplyBalanceResponse)(nil),       // 32: controller.v1.ApplyBalanceResponse
+	(*ConfirmLineageRequest)(nil),      // 33: controller.v1.ConfirmLineageRequest
+	(*ConfirmLineageResponse)(nil),     // 34: controller.v1.ConfirmLineageResponse
+	(*ListAwaitingRequest)(nil),        // 35: controller.v1.ListAwaitingRequest
+	(*ListAwaitingResponse)(nil),       // 36: controller.v1.ListAwaitingResponse
+	(*MissingBroker)(nil),              // 37: controller.v1.MissingBroker
+	(*ReplicaReport)(nil),              // 38: controller.v1.ReplicaReport
+	(*AwaitingPartition)(nil),          // 39: controller.v1.AwaitingPartition
+	(*RecoveryElection)(nil),           // 40: controller.v1.RecoveryElection
+	(*ElectAwaitingRequest)(nil),       // 41: controller.v1.ElectAwaitingRequest
+	(*ElectAwaitingResponse)(nil),      // 42: controller.v1.ElectAwaitingResponse
+	(*ListStraysRequest)(nil),          // 43: controller.v1.ListStraysRequest
+	(*ListStraysResponse)(nil),         // 44: controller.v1.ListStraysResponse
+	(*StrayTopic)(nil),                 // 45: controller.v1.StrayTopic
+	(*StrayTopicReplica)(nil),          // 46: controller.v1.StrayTopicReplica
+	(*UndeleteTopicRequest)(nil),       // 47: controller.v1.UndeleteTopicRequest
+	(*UndeleteTopicResponse)(nil),      // 48: controller.v1.UndeleteTopicResponse
+	(*AlterConfigsRequest)(nil),        // 49: controller.v1.AlterConfigsRequest
+	(*AlterConfigsResource)(nil),       // 50: controller.v1.AlterConfigsResource
+	(*ConfigChange)(nil),               // 51: controller.v1.ConfigChange
+	(*AlterConfigsResponse)(nil),       // 52: controller.v1.AlterConfigsResponse
+	(*AlterConfigsResult)(nil),         // 53: controller.v1.AlterConfigsResult
+	(*CreatePartitionsRequest)(nil),    // 54: controller.v1.CreatePartitionsRequest
+	(*GrowingTopic)(nil),               // 55: controller.v1.GrowingTopic
+	(*CreatePartitionsResponse)(nil),   // 56: controller.v1.CreatePartitionsResponse
+	(*CreatePartitionsResult)(nil),     // 57: controller.v1.CreatePartitionsResult
+	(*AlterReassignmentsRequest)(nil),  // 58: controller.v1.AlterReassignmentsRequest
+	(*Reassignment)(nil),               // 59: controller.v1.Reassignment
+	(*AlterReassignmentsResponse)(nil), // 60: controller.v1.AlterReassignmentsResponse
+	(*ReassignmentResult)(nil),         // 61: controller.v1.ReassignmentResult
+	(*AlterClientQuotasRequest)(nil),   // 62: controller.v1.AlterClientQuotasRequest
+	(*AlterQuotas)(nil),                // 63: controller.v1.AlterQuotas
+	(*QuotaChange)(nil),                // 64: controller.v1.QuotaChange
+	(*AlterClientQuotasResponse)(nil),  // 65: controller.v1.AlterClientQuotasResponse
+	(*AlterQuotasResult)(nil),          // 66: controller.v1.AlterQuotasResult
+	(*UpdateFeaturesRequest)(nil),      // 67: controller.v1.UpdateFeaturesRequest
+	(*FeatureUpdate)(nil),              // 68: controller.v1.FeatureUpdate
+	(*UpdateFeaturesResponse)(nil),     // 69: controller.v1.UpdateFeaturesResponse
+	(*FeatureUpdateResult)(nil),        // 70: controller.v1.FeatureUpdateResult
+	(*Rehearsal)(nil),                  // 71: controller.v1.Rehearsal
+	(*RehearsedValue)(nil),             // 72: controller.v1.RehearsedValue
+	(*RehearsedPartition)(nil),         // 73: controller.v1.RehearsedPartition
+	(*RehearsedState)(nil),             // 74: controller.v1.RehearsedState
+	(*RehearsedBroker)(nil),            // 75: controller.v1.RehearsedBroker
+	(*RehearsedCluster)(nil),           // 76: controller.v1.RehearsedCluster
+	(*DiagnoseRequest)(nil),            // 77: controller.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 78: controller.v1.DiagnoseResponse
+	(*LeaderlessPartition)(nil),        // 79: controller.v1.LeaderlessPartition
+	(*v1.Cause)(nil),                   // 80: metadata.v1.Cause
+	(*Error)(nil),                      // 81: controller.v1.Error
+	(v1.BrokerHold)(0),                 // 82: metadata.v1.BrokerHold
+	(*v1.Reason)(nil),                  // 83: metadata.v1.Reason
+	(*v1.LineageID)(nil),               // 84: metadata.v1.LineageID
+	(*v1.BrokerIDs)(nil),               // 85: metadata.v1.BrokerIDs
+	(*v1.QuotaEntity)(nil),             // 86: metadata.v1.QuotaEntity
+	(*v1.Record)(nil),                  // 87: metadata.v1.Record
+	(*DescribeUsageRequest)(nil),       // 88: controller.v1.DescribeUsageRequest
+	(*DescribeUsageResponse)(nil),      // 89: controller.v1.DescribeUsageResponse
 }
 var file_controller_v1_admin_proto_depIdxs = []int32{
-	71,  // 0: controller.v1.RequestContext.cause:type_name -> metadata.v1.Cause
+	80,  // 0: controller.v1.RequestContext.cause:type_name -> metadata.v1.Cause
 	4,   // 1: controller.v1.RequestContext.forwarded_by:type_name -> controller.v1.ForwardingBroker
 	5,   // 2: controller.v1.RequestContext.known_topics:type_name -> controller.v1.KnownTopic
 	3,   // 3: controller.v1.CreateTopicsRequest.context:type_name -> controller.v1.RequestContext
@@ -5661,136 +6420,153 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	8,   // 5: controller.v1.CreatableTopic.assignments:type_name -> controller.v1.ReplicaAssignment
 	9,   // 6: controller.v1.CreatableTopic.configs:type_name -> controller.v1.TopicConfig
 	11,  // 7: controller.v1.CreateTopicsResponse.topics:type_name -> controller.v1.CreateTopicResult
-	62,  // 8: controller.v1.CreateTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 9: controller.v1.CreateTopicResult.error:type_name -> controller.v1.Error
+	71,  // 8: controller.v1.CreateTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 9: controller.v1.CreateTopicResult.error:type_name -> controller.v1.Error
 	9,   // 10: controller.v1.CreateTopicResult.configs:type_name -> controller.v1.TopicConfig
 	3,   // 11: controller.v1.DeleteTopicsRequest.context:type_name -> controller.v1.RequestContext
 	13,  // 12: controller.v1.DeleteTopicsRequest.topics:type_name -> controller.v1.DeletableTopic
 	15,  // 13: controller.v1.DeleteTopicsResponse.topics:type_name -> controller.v1.DeleteTopicResult
-	62,  // 14: controller.v1.DeleteTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 15: controller.v1.DeleteTopicResult.error:type_name -> controller.v1.Error
+	71,  // 14: controller.v1.DeleteTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 15: controller.v1.DeleteTopicResult.error:type_name -> controller.v1.Error
 	3,   // 16: controller.v1.ElectLeadersRequest.context:type_name -> controller.v1.RequestContext
 	0,   // 17: controller.v1.ElectLeadersRequest.type:type_name -> controller.v1.ElectionType
 	17,  // 18: controller.v1.ElectLeadersRequest.partitions:type_name -> controller.v1.TopicPartition
 	19,  // 19: controller.v1.ElectLeadersResponse.partitions:type_name -> controller.v1.ElectLeaderResult
-	62,  // 20: controller.v1.ElectLeadersResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 21: controller.v1.ElectLeaderResult.error:type_name -> controller.v1.Error
+	71,  // 20: controller.v1.ElectLeadersResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 21: controller.v1.ElectLeaderResult.error:type_name -> controller.v1.Error
 	3,   // 22: controller.v1.UnregisterBrokerRequest.context:type_name -> controller.v1.RequestContext
-	72,  // 23: controller.v1.UnregisterBrokerResponse.error:type_name -> controller.v1.Error
-	62,  // 24: controller.v1.UnregisterBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 23: controller.v1.UnregisterBrokerResponse.error:type_name -> controller.v1.Error
+	71,  // 24: controller.v1.UnregisterBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
 	3,   // 25: controller.v1.HoldBrokerRequest.context:type_name -> controller.v1.RequestContext
-	73,  // 26: controller.v1.HoldBrokerRequest.hold:type_name -> metadata.v1.BrokerHold
-	72,  // 27: controller.v1.HoldBrokerResponse.error:type_name -> controller.v1.Error
-	62,  // 28: controller.v1.HoldBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	3,   // 29: controller.v1.ConfirmLineageRequest.context:type_name -> controller.v1.RequestContext
-	74,  // 30: controller.v1.ConfirmLineageRequest.lineage:type_name -> metadata.v1.LineageID
-	72,  // 31: controller.v1.ConfirmLineageResponse.error:type_name -> controller.v1.Error
-	39,  // 32: controller.v1.ConfirmLineageResponse.undeleted:type_name -> controller.v1.UndeleteTopicResponse
-	39,  // 33: controller.v1.ConfirmLineageResponse.undeleted_transactions:type_name -> controller.v1.UndeleteTopicResponse
-	62,  // 34: controller.v1.ConfirmLineageResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	3,   // 35: controller.v1.ListAwaitingRequest.context:type_name -> controller.v1.RequestContext
-	74,  // 36: controller.v1.ListAwaitingResponse.lineage:type_name -> metadata.v1.LineageID
-	30,  // 37: controller.v1.ListAwaitingResponse.partitions:type_name -> controller.v1.AwaitingPartition
-	31,  // 38: controller.v1.ListAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
-	28,  // 39: controller.v1.ListAwaitingResponse.missing_brokers:type_name -> controller.v1.MissingBroker
-	29,  // 40: controller.v1.AwaitingPartition.reports:type_name -> controller.v1.ReplicaReport
-	29,  // 41: controller.v1.RecoveryElection.late:type_name -> controller.v1.ReplicaReport
-	3,   // 42: controller.v1.ElectAwaitingRequest.context:type_name -> controller.v1.RequestContext
-	17,  // 43: controller.v1.ElectAwaitingRequest.partitions:type_name -> controller.v1.TopicPartition
-	72,  // 44: controller.v1.ElectAwaitingResponse.error:type_name -> controller.v1.Error
-	31,  // 45: controller.v1.ElectAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
-	19,  // 46: controller.v1.ElectAwaitingResponse.refused:type_name -> controller.v1.ElectLeaderResult
-	62,  // 47: controller.v1.ElectAwaitingResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	3,   // 48: controller.v1.ListStraysRequest.context:type_name -> controller.v1.RequestContext
-	36,  // 49: controller.v1.ListStraysResponse.topics:type_name -> controller.v1.StrayTopic
-	37,  // 50: controller.v1.StrayTopic.replicas:type_name -> controller.v1.StrayTopicReplica
-	29,  // 51: controller.v1.StrayTopicReplica.report:type_name -> controller.v1.ReplicaReport
-	3,   // 52: controller.v1.UndeleteTopicRequest.context:type_name -> controller.v1.RequestContext
-	72,  // 53: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
-	62,  // 54: controller.v1.UndeleteTopicResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	3,   // 55: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
-	41,  // 56: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
-	42,  // 57: controller.v1.AlterConfigsResource.changes:type_name -> controller.v1.ConfigChange
-	1,   // 58: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
-	44,  // 59: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
-	62,  // 60: controller.v1.AlterConfigsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 61: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
-	3,   // 62: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
-	46,  // 63: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
-	75,  // 64: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
-	48,  // 65: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
-	62,  // 66: controller.v1.CreatePartitionsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 67: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
-	3,   // 68: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
-	50,  // 69: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
-	75,  // 70: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
-	52,  // 71: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
-	62,  // 72: controller.v1.AlterReassignmentsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 73: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
-	3,   // 74: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
-	54,  // 75: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
-	76,  // 76: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
-	55,  // 77: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
-	57,  // 78: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
-	62,  // 79: controller.v1.AlterClientQuotasResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	76,  // 80: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
-	72,  // 81: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
-	3,   // 82: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
-	59,  // 83: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
-	2,   // 84: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
-	61,  // 85: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
-	62,  // 86: controller.v1.UpdateFeaturesResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	72,  // 87: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
-	77,  // 88: controller.v1.Rehearsal.records:type_name -> metadata.v1.Record
-	64,  // 89: controller.v1.Rehearsal.partitions:type_name -> controller.v1.RehearsedPartition
-	66,  // 90: controller.v1.Rehearsal.brokers:type_name -> controller.v1.RehearsedBroker
-	67,  // 91: controller.v1.Rehearsal.before:type_name -> controller.v1.RehearsedCluster
-	67,  // 92: controller.v1.Rehearsal.after:type_name -> controller.v1.RehearsedCluster
-	63,  // 93: controller.v1.Rehearsal.values:type_name -> controller.v1.RehearsedValue
-	65,  // 94: controller.v1.RehearsedPartition.before:type_name -> controller.v1.RehearsedState
-	65,  // 95: controller.v1.RehearsedPartition.after:type_name -> controller.v1.RehearsedState
-	3,   // 96: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
-	70,  // 97: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
-	29,  // 98: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport
-	6,   // 99: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
-	12,  // 100: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
-	16,  // 101: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
-	20,  // 102: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
-	40,  // 103: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
-	45,  // 104: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
-	49,  // 105: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
-	78,  // 106: controller.v1.AdminService.DescribeUsage:input_type -> controller.v1.DescribeUsageRequest
-	53,  // 107: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
-	58,  // 108: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
-	22,  // 109: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
-	24,  // 110: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
-	26,  // 111: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
-	32,  // 112: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
-	34,  // 113: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
-	68,  // 114: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
-	38,  // 115: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
-	10,  // 116: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
-	14,  // 117: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
-	18,  // 118: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
-	21,  // 119: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
-	43,  // 120: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
-	47,  // 121: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
-	51,  // 122: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
-	79,  // 123: controller.v1.AdminService.DescribeUsage:output_type -> controller.v1.DescribeUsageResponse
-	56,  // 124: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
-	60,  // 125: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
-	23,  // 126: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
-	25,  // 127: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
-	27,  // 128: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
-	33,  // 129: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
-	35,  // 130: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
-	69,  // 131: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
-	39,  // 132: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
-	116, // [116:133] is the sub-list for method output_type
-	99,  // [99:116] is the sub-list for method input_type
-	99,  // [99:99] is the sub-list for extension type_name
-	99,  // [99:99] is the sub-list for extension extendee
-	0,   // [0:99] is the sub-list for field type_name
+	82,  // 26: controller.v1.HoldBrokerRequest.hold:type_name -> metadata.v1.BrokerHold
+	81,  // 27: controller.v1.HoldBrokerResponse.error:type_name -> controller.v1.Error
+	71,  // 28: controller.v1.HoldBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 29: controller.v1.RemoveBrokersRequest.context:type_name -> controller.v1.RequestContext
+	26,  // 30: controller.v1.RemoveBrokersResponse.plan:type_name -> controller.v1.BalancePlan
+	71,  // 31: controller.v1.RemoveBrokersResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	27,  // 32: controller.v1.BalancePlan.moves:type_name -> controller.v1.BalanceMove
+	83,  // 33: controller.v1.BalanceMove.reason:type_name -> metadata.v1.Reason
+	3,   // 34: controller.v1.DescribeBalanceRequest.context:type_name -> controller.v1.RequestContext
+	26,  // 35: controller.v1.DescribeBalanceResponse.plan:type_name -> controller.v1.BalancePlan
+	30,  // 36: controller.v1.DescribeBalanceResponse.departures:type_name -> controller.v1.BrokerDeparture
+	3,   // 37: controller.v1.ApplyBalanceRequest.context:type_name -> controller.v1.RequestContext
+	26,  // 38: controller.v1.ApplyBalanceResponse.started:type_name -> controller.v1.BalancePlan
+	71,  // 39: controller.v1.ApplyBalanceResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 40: controller.v1.ConfirmLineageRequest.context:type_name -> controller.v1.RequestContext
+	84,  // 41: controller.v1.ConfirmLineageRequest.lineage:type_name -> metadata.v1.LineageID
+	81,  // 42: controller.v1.ConfirmLineageResponse.error:type_name -> controller.v1.Error
+	48,  // 43: controller.v1.ConfirmLineageResponse.undeleted:type_name -> controller.v1.UndeleteTopicResponse
+	48,  // 44: controller.v1.ConfirmLineageResponse.undeleted_transactions:type_name -> controller.v1.UndeleteTopicResponse
+	71,  // 45: controller.v1.ConfirmLineageResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 46: controller.v1.ListAwaitingRequest.context:type_name -> controller.v1.RequestContext
+	84,  // 47: controller.v1.ListAwaitingResponse.lineage:type_name -> metadata.v1.LineageID
+	39,  // 48: controller.v1.ListAwaitingResponse.partitions:type_name -> controller.v1.AwaitingPartition
+	40,  // 49: controller.v1.ListAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
+	37,  // 50: controller.v1.ListAwaitingResponse.missing_brokers:type_name -> controller.v1.MissingBroker
+	38,  // 51: controller.v1.AwaitingPartition.reports:type_name -> controller.v1.ReplicaReport
+	38,  // 52: controller.v1.RecoveryElection.late:type_name -> controller.v1.ReplicaReport
+	3,   // 53: controller.v1.ElectAwaitingRequest.context:type_name -> controller.v1.RequestContext
+	17,  // 54: controller.v1.ElectAwaitingRequest.partitions:type_name -> controller.v1.TopicPartition
+	81,  // 55: controller.v1.ElectAwaitingResponse.error:type_name -> controller.v1.Error
+	40,  // 56: controller.v1.ElectAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
+	19,  // 57: controller.v1.ElectAwaitingResponse.refused:type_name -> controller.v1.ElectLeaderResult
+	71,  // 58: controller.v1.ElectAwaitingResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 59: controller.v1.ListStraysRequest.context:type_name -> controller.v1.RequestContext
+	45,  // 60: controller.v1.ListStraysResponse.topics:type_name -> controller.v1.StrayTopic
+	46,  // 61: controller.v1.StrayTopic.replicas:type_name -> controller.v1.StrayTopicReplica
+	38,  // 62: controller.v1.StrayTopicReplica.report:type_name -> controller.v1.ReplicaReport
+	3,   // 63: controller.v1.UndeleteTopicRequest.context:type_name -> controller.v1.RequestContext
+	81,  // 64: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
+	71,  // 65: controller.v1.UndeleteTopicResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	3,   // 66: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
+	50,  // 67: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
+	51,  // 68: controller.v1.AlterConfigsResource.changes:type_name -> controller.v1.ConfigChange
+	1,   // 69: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
+	53,  // 70: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
+	71,  // 71: controller.v1.AlterConfigsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 72: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
+	3,   // 73: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
+	55,  // 74: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
+	85,  // 75: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
+	57,  // 76: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
+	71,  // 77: controller.v1.CreatePartitionsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 78: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
+	3,   // 79: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
+	59,  // 80: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
+	85,  // 81: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
+	61,  // 82: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
+	71,  // 83: controller.v1.AlterReassignmentsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 84: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
+	3,   // 85: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
+	63,  // 86: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
+	86,  // 87: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
+	64,  // 88: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
+	66,  // 89: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
+	71,  // 90: controller.v1.AlterClientQuotasResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	86,  // 91: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
+	81,  // 92: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
+	3,   // 93: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
+	68,  // 94: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
+	2,   // 95: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
+	70,  // 96: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
+	71,  // 97: controller.v1.UpdateFeaturesResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	81,  // 98: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
+	87,  // 99: controller.v1.Rehearsal.records:type_name -> metadata.v1.Record
+	73,  // 100: controller.v1.Rehearsal.partitions:type_name -> controller.v1.RehearsedPartition
+	75,  // 101: controller.v1.Rehearsal.brokers:type_name -> controller.v1.RehearsedBroker
+	76,  // 102: controller.v1.Rehearsal.before:type_name -> controller.v1.RehearsedCluster
+	76,  // 103: controller.v1.Rehearsal.after:type_name -> controller.v1.RehearsedCluster
+	72,  // 104: controller.v1.Rehearsal.values:type_name -> controller.v1.RehearsedValue
+	74,  // 105: controller.v1.RehearsedPartition.before:type_name -> controller.v1.RehearsedState
+	74,  // 106: controller.v1.RehearsedPartition.after:type_name -> controller.v1.RehearsedState
+	3,   // 107: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
+	79,  // 108: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
+	38,  // 109: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport
+	6,   // 110: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
+	12,  // 111: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
+	16,  // 112: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
+	20,  // 113: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
+	49,  // 114: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
+	54,  // 115: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
+	58,  // 116: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
+	88,  // 117: controller.v1.AdminService.DescribeUsage:input_type -> controller.v1.DescribeUsageRequest
+	62,  // 118: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
+	67,  // 119: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
+	22,  // 120: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
+	24,  // 121: controller.v1.AdminService.RemoveBrokers:input_type -> controller.v1.RemoveBrokersRequest
+	28,  // 122: controller.v1.AdminService.DescribeBalance:input_type -> controller.v1.DescribeBalanceRequest
+	31,  // 123: controller.v1.AdminService.ApplyBalance:input_type -> controller.v1.ApplyBalanceRequest
+	33,  // 124: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
+	35,  // 125: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
+	41,  // 126: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
+	43,  // 127: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
+	77,  // 128: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
+	47,  // 129: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
+	10,  // 130: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
+	14,  // 131: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
+	18,  // 132: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
+	21,  // 133: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
+	52,  // 134: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
+	56,  // 135: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
+	60,  // 136: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
+	89,  // 137: controller.v1.AdminService.DescribeUsage:output_type -> controller.v1.DescribeUsageResponse
+	65,  // 138: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
+	69,  // 139: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
+	23,  // 140: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
+	25,  // 141: controller.v1.AdminService.RemoveBrokers:output_type -> controller.v1.RemoveBrokersResponse
+	29,  // 142: controller.v1.AdminService.DescribeBalance:output_type -> controller.v1.DescribeBalanceResponse
+	32,  // 143: controller.v1.AdminService.ApplyBalance:output_type -> controller.v1.ApplyBalanceResponse
+	34,  // 144: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
+	36,  // 145: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
+	42,  // 146: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
+	44,  // 147: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
+	78,  // 148: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
+	48,  // 149: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
+	130, // [130:150] is the sub-list for method output_type
+	110, // [110:130] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_admin_proto_init() }
@@ -5802,17 +6578,17 @@ func file_controller_v1_admin_proto_init() {
 	file_controller_v1_usage_proto_init()
 	file_controller_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
-	file_controller_v1_admin_proto_msgTypes[39].OneofWrappers = []any{}
-	file_controller_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
-	file_controller_v1_admin_proto_msgTypes[65].OneofWrappers = []any{}
-	file_controller_v1_admin_proto_msgTypes[67].OneofWrappers = []any{}
+	file_controller_v1_admin_proto_msgTypes[48].OneofWrappers = []any{}
+	file_controller_v1_admin_proto_msgTypes[61].OneofWrappers = []any{}
+	file_controller_v1_admin_proto_msgTypes[74].OneofWrappers = []any{}
+	file_controller_v1_admin_proto_msgTypes[76].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_controller_v1_admin_proto_rawDesc), len(file_controller_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   68,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,9 @@ const (
 	AdminService_AlterClientQuotas_FullMethodName  = "/controller.v1.AdminService/AlterClientQuotas"
 	AdminService_UpdateFeatures_FullMethodName     = "/controller.v1.AdminService/UpdateFeatures"
 	AdminService_HoldBroker_FullMethodName         = "/controller.v1.AdminService/HoldBroker"
+	AdminService_RemoveBrokers_FullMethodName      = "/controller.v1.AdminService/RemoveBrokers"
+	AdminService_DescribeBalance_FullMethodName    = "/controller.v1.AdminService/DescribeBalance"
+	AdminService_ApplyBalance_FullMethodName       = "/controller.v1.AdminService/ApplyBalance"
 	AdminService_ConfirmLineage_FullMethodName     = "/controller.v1.AdminService/ConfirmLineage"
 	AdminService_ListAwaiting_FullMethodName       = "/controller.v1.AdminService/ListAwaiting"
 	AdminService_ElectAwaiting_FullMethodName      = "/controller.v1.AdminService/ElectAwaiting"
@@ -67,6 +70,12 @@ type AdminServiceClient interface {
 	UpdateFeatures(ctx context.Context, in *UpdateFeaturesRequest, opts ...grpc.CallOption) (*UpdateFeaturesResponse, error)
 	// HoldBroker drains, fences or resumes a broker.
 	HoldBroker(ctx context.Context, in *HoldBrokerRequest, opts ...grpc.CallOption) (*HoldBrokerResponse, error)
+	// RemoveBrokers starts or cancels the removal of brokers. The controller then moves their replicas and unregisters them.
+	RemoveBrokers(ctx context.Context, in *RemoveBrokersRequest, opts ...grpc.CallOption) (*RemoveBrokersResponse, error)
+	// DescribeBalance returns the balancer's state and its plan.
+	DescribeBalance(ctx context.Context, in *DescribeBalanceRequest, opts ...grpc.CallOption) (*DescribeBalanceResponse, error)
+	// ApplyBalance starts the moves that the balancer suggests.
+	ApplyBalance(ctx context.Context, in *ApplyBalanceRequest, opts ...grpc.CallOption) (*ApplyBalanceResponse, error)
 	// ConfirmLineage ends the read-only phase after a restore.
 	ConfirmLineage(ctx context.Context, in *ConfirmLineageRequest, opts ...grpc.CallOption) (*ConfirmLineageResponse, error)
 	// ListAwaiting lists the partitions whose leader waits for inventories, and the elections that were made without all of them.
@@ -199,6 +208,36 @@ func (c *adminServiceClient) HoldBroker(ctx context.Context, in *HoldBrokerReque
 	return out, nil
 }
 
+func (c *adminServiceClient) RemoveBrokers(ctx context.Context, in *RemoveBrokersRequest, opts ...grpc.CallOption) (*RemoveBrokersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveBrokersResponse)
+	err := c.cc.Invoke(ctx, AdminService_RemoveBrokers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) DescribeBalance(ctx context.Context, in *DescribeBalanceRequest, opts ...grpc.CallOption) (*DescribeBalanceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeBalanceResponse)
+	err := c.cc.Invoke(ctx, AdminService_DescribeBalance_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ApplyBalance(ctx context.Context, in *ApplyBalanceRequest, opts ...grpc.CallOption) (*ApplyBalanceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyBalanceResponse)
+	err := c.cc.Invoke(ctx, AdminService_ApplyBalance_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ConfirmLineage(ctx context.Context, in *ConfirmLineageRequest, opts ...grpc.CallOption) (*ConfirmLineageResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ConfirmLineageResponse)
@@ -288,6 +327,12 @@ type AdminServiceServer interface {
 	UpdateFeatures(context.Context, *UpdateFeaturesRequest) (*UpdateFeaturesResponse, error)
 	// HoldBroker drains, fences or resumes a broker.
 	HoldBroker(context.Context, *HoldBrokerRequest) (*HoldBrokerResponse, error)
+	// RemoveBrokers starts or cancels the removal of brokers. The controller then moves their replicas and unregisters them.
+	RemoveBrokers(context.Context, *RemoveBrokersRequest) (*RemoveBrokersResponse, error)
+	// DescribeBalance returns the balancer's state and its plan.
+	DescribeBalance(context.Context, *DescribeBalanceRequest) (*DescribeBalanceResponse, error)
+	// ApplyBalance starts the moves that the balancer suggests.
+	ApplyBalance(context.Context, *ApplyBalanceRequest) (*ApplyBalanceResponse, error)
 	// ConfirmLineage ends the read-only phase after a restore.
 	ConfirmLineage(context.Context, *ConfirmLineageRequest) (*ConfirmLineageResponse, error)
 	// ListAwaiting lists the partitions whose leader waits for inventories, and the elections that were made without all of them.
@@ -342,6 +387,15 @@ func (UnimplementedAdminServiceServer) UpdateFeatures(context.Context, *UpdateFe
 }
 func (UnimplementedAdminServiceServer) HoldBroker(context.Context, *HoldBrokerRequest) (*HoldBrokerResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method HoldBroker not implemented")
+}
+func (UnimplementedAdminServiceServer) RemoveBrokers(context.Context, *RemoveBrokersRequest) (*RemoveBrokersResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method RemoveBrokers not implemented")
+}
+func (UnimplementedAdminServiceServer) DescribeBalance(context.Context, *DescribeBalanceRequest) (*DescribeBalanceResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method DescribeBalance not implemented")
+}
+func (UnimplementedAdminServiceServer) ApplyBalance(context.Context, *ApplyBalanceRequest) (*ApplyBalanceResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ApplyBalance not implemented")
 }
 func (UnimplementedAdminServiceServer) ConfirmLineage(context.Context, *ConfirmLineageRequest) (*ConfirmLineageResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ConfirmLineage not implemented")
@@ -580,6 +634,60 @@ func _AdminService_HoldBroker_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_RemoveBrokers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveBrokersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RemoveBrokers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RemoveBrokers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RemoveBrokers(ctx, req.(*RemoveBrokersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_DescribeBalance_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeBalanceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DescribeBalance(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DescribeBalance_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DescribeBalance(ctx, req.(*DescribeBalanceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ApplyBalance_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyBalanceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ApplyBalance(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ApplyBalance_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ApplyBalance(ctx, req.(*ApplyBalanceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ConfirmLineage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ConfirmLineageRequest)
 	if err := dec(in); err != nil {
@@ -738,6 +846,18 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "HoldBroker",
 			Handler:    _AdminService_HoldBroker_Handler,
+		},
+		{
+			MethodName: "RemoveBrokers",
+			Handler:    _AdminService_RemoveBrokers_Handler,
+		},
+		{
+			MethodName: "DescribeBalance",
+			Handler:    _AdminService_DescribeBalance_Handler,
+		},
+		{
+			MethodName: "ApplyBalance",
+			Handler:    _AdminService_ApplyBalance_Handler,
 		},
 		{
 			MethodName: "ConfirmLineage",

@@ -128,6 +128,62 @@ func (ConfigResourceType) EnumDescriptor() ([]byte, []int) {
 	return file_metadata_v1_record_proto_rawDescGZIP(), []int{1}
 }
 
+// MarkKind says what a BalanceMark means.
+type MarkKind int32
+
+const (
+	MarkKind_MARK_KIND_UNSPECIFIED MarkKind = 0
+	MarkKind_MARK_KIND_REMOVING    MarkKind = 1 // an operator removes the broker
+	MarkKind_MARK_KIND_REMOVED     MarkKind = 2 // the directory belonged to a removed broker, and cannot register again
+	MarkKind_MARK_KIND_DEAD        MarkKind = 3 // the broker stayed fenced for balance.dead.broker.ms
+	MarkKind_MARK_KIND_MOVED       MarkKind = 4 // the partition was being reassigned at time_ms
+)
+
+// Enum value maps for MarkKind.
+var (
+	MarkKind_name = map[int32]string{
+		0: "MARK_KIND_UNSPECIFIED",
+		1: "MARK_KIND_REMOVING",
+		2: "MARK_KIND_REMOVED",
+		3: "MARK_KIND_DEAD",
+		4: "MARK_KIND_MOVED",
+	}
+	MarkKind_value = map[string]int32{
+		"MARK_KIND_UNSPECIFIED": 0,
+		"MARK_KIND_REMOVING":    1,
+		"MARK_KIND_REMOVED":     2,
+		"MARK_KIND_DEAD":        3,
+		"MARK_KIND_MOVED":       4,
+	}
+)
+
+func (x MarkKind) Enum() *MarkKind {
+	p := new(MarkKind)
+	*p = x
+	return p
+}
+
+func (x MarkKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MarkKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_metadata_v1_record_proto_enumTypes[2].Descriptor()
+}
+
+func (MarkKind) Type() protoreflect.EnumType {
+	return &file_metadata_v1_record_proto_enumTypes[2]
+}
+
+func (x MarkKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MarkKind.Descriptor instead.
+func (MarkKind) EnumDescriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{2}
+}
+
 // LineageID names one unbroken history of the metadata log.
 type LineageID struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -583,6 +639,7 @@ type Record struct {
 	//	*Record_QuorumVoter
 	//	*Record_DeniedCertificate
 	//	*Record_RemoveDeniedCertificate
+	//	*Record_BalanceMark
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -868,6 +925,15 @@ func (x *Record) GetRemoveDeniedCertificate() *RemoveDeniedCertificate {
 	return nil
 }
 
+func (x *Record) GetBalanceMark() *BalanceMark {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_BalanceMark); ok {
+			return x.BalanceMark
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -1007,6 +1073,11 @@ type Record_RemoveDeniedCertificate struct {
 	RemoveDeniedCertificate *RemoveDeniedCertificate `protobuf:"bytes,29,opt,name=remove_denied_certificate,json=removeDeniedCertificate,proto3,oneof"`
 }
 
+type Record_BalanceMark struct {
+	// balance_mark: see BalanceMark.
+	BalanceMark *BalanceMark `protobuf:"bytes,30,opt,name=balance_mark,json=balanceMark,proto3,oneof"`
+}
+
 func (*Record_PartitionChange) isRecord_Kind() {}
 
 func (*Record_Partition) isRecord_Kind() {}
@@ -1060,6 +1131,8 @@ func (*Record_QuorumVoter) isRecord_Kind() {}
 func (*Record_DeniedCertificate) isRecord_Kind() {}
 
 func (*Record_RemoveDeniedCertificate) isRecord_Kind() {}
+
+func (*Record_BalanceMark) isRecord_Kind() {}
 
 // BrokerIDs wraps a list of broker ids, so that an absent list differs from an empty one.
 type BrokerIDs struct {
@@ -3578,6 +3651,107 @@ func (x *RemoveDeniedCertificate) GetName() string {
 	return ""
 }
 
+// BalanceMark sets or deletes a fact that the balancer needs after a failover. kind, broker_id, id and partition_id are
+// its key.
+type BalanceMark struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// kind of the mark.
+	Kind MarkKind `protobuf:"varint,1,opt,name=kind,proto3,enum=metadata.v1.MarkKind" json:"kind,omitempty"`
+	// broker_id is 0 for MARK_KIND_MOVED.
+	BrokerId int32 `protobuf:"varint,2,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
+	// id (16 bytes) is the directory for MARK_KIND_REMOVED and the topic for MARK_KIND_MOVED. Otherwise it is empty.
+	Id []byte `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// partition_id is set only for MARK_KIND_MOVED.
+	PartitionId int32 `protobuf:"varint,4,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// time_ms is when the mark was set, milliseconds since 1970 UTC. 0 deletes the mark.
+	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// keep_certificate leaves the broker's certificate valid after the removal. It is set only for MARK_KIND_REMOVING.
+	KeepCertificate bool `protobuf:"varint,6,opt,name=keep_certificate,json=keepCertificate,proto3" json:"keep_certificate,omitempty"`
+	// by_operator means that an operator, and not the balancer, chose the replicas. It is set only for MARK_KIND_MOVED.
+	ByOperator    bool `protobuf:"varint,7,opt,name=by_operator,json=byOperator,proto3" json:"by_operator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BalanceMark) Reset() {
+	*x = BalanceMark{}
+	mi := &file_metadata_v1_record_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BalanceMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BalanceMark) ProtoMessage() {}
+
+func (x *BalanceMark) ProtoReflect() protoreflect.Message {
+	mi := &file_metadata_v1_record_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BalanceMark.ProtoReflect.Descriptor instead.
+func (*BalanceMark) Descriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *BalanceMark) GetKind() MarkKind {
+	if x != nil {
+		return x.Kind
+	}
+	return MarkKind_MARK_KIND_UNSPECIFIED
+}
+
+func (x *BalanceMark) GetBrokerId() int32 {
+	if x != nil {
+		return x.BrokerId
+	}
+	return 0
+}
+
+func (x *BalanceMark) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *BalanceMark) GetPartitionId() int32 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *BalanceMark) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *BalanceMark) GetKeepCertificate() bool {
+	if x != nil {
+		return x.KeepCertificate
+	}
+	return false
+}
+
+func (x *BalanceMark) GetByOperator() bool {
+	if x != nil {
+		return x.ByOperator
+	}
+	return false
+}
+
 var File_metadata_v1_record_proto protoreflect.FileDescriptor
 
 const file_metadata_v1_record_proto_rawDesc = "" +
@@ -3617,7 +3791,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\frequest_kind\x18\x03 \x01(\tR\vrequestKind\"0\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\x94\x10\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xd3\x10\n" +
 	"\x06Record\x12I\n" +
 	"\x10partition_change\x18\x01 \x01(\v2\x1c.metadata.v1.PartitionChangeH\x00R\x0fpartitionChange\x126\n" +
 	"\tpartition\x18\x02 \x01(\v2\x16.metadata.v1.PartitionH\x00R\tpartition\x12*\n" +
@@ -3646,7 +3820,8 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x10request_answered\x18\x1a \x01(\v2\x1c.metadata.v1.RequestAnsweredH\x00R\x0frequestAnswered\x12=\n" +
 	"\fquorum_voter\x18\x1b \x01(\v2\x18.metadata.v1.QuorumVoterH\x00R\vquorumVoter\x12O\n" +
 	"\x12denied_certificate\x18\x1c \x01(\v2\x1e.metadata.v1.DeniedCertificateH\x00R\x11deniedCertificate\x12b\n" +
-	"\x19remove_denied_certificate\x18\x1d \x01(\v2$.metadata.v1.RemoveDeniedCertificateH\x00R\x17removeDeniedCertificateB\x06\n" +
+	"\x19remove_denied_certificate\x18\x1d \x01(\v2$.metadata.v1.RemoveDeniedCertificateH\x00R\x17removeDeniedCertificate\x12=\n" +
+	"\fbalance_mark\x18\x1e \x01(\v2\x18.metadata.v1.BalanceMarkH\x00R\vbalanceMarkB\x06\n" +
 	"\x04kind\"\x1d\n" +
 	"\tBrokerIDs\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x05R\x03ids\"$\n" +
@@ -3861,7 +4036,16 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\rsuccessor_key\x18\x04 \x01(\tR\fsuccessorKey\x125\n" +
 	"\x17successor_not_before_ms\x18\x05 \x01(\x03R\x14successorNotBeforeMs\"-\n" +
 	"\x17RemoveDeniedCertificate\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name*Z\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xed\x01\n" +
+	"\vBalanceMark\x12)\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x15.metadata.v1.MarkKindR\x04kind\x12\x1b\n" +
+	"\tbroker_id\x18\x02 \x01(\x05R\bbrokerId\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\fR\x02id\x12!\n" +
+	"\fpartition_id\x18\x04 \x01(\x05R\vpartitionId\x12\x17\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12)\n" +
+	"\x10keep_certificate\x18\x06 \x01(\bR\x0fkeepCertificate\x12\x1f\n" +
+	"\vby_operator\x18\a \x01(\bR\n" +
+	"byOperator*Z\n" +
 	"\n" +
 	"BrokerHold\x12\x1b\n" +
 	"\x17BROKER_HOLD_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -3871,7 +4055,13 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	" CONFIG_RESOURCE_TYPE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONFIG_RESOURCE_TYPE_TOPIC\x10\x02\x12\x1f\n" +
 	"\x1bCONFIG_RESOURCE_TYPE_BROKER\x10\x04\x12\x1e\n" +
-	"\x1aCONFIG_RESOURCE_TYPE_GROUP\x10 B7Z5github.com/skiffmq/skiff/proto/metadata/v1;metadatav1b\x06proto3"
+	"\x1aCONFIG_RESOURCE_TYPE_GROUP\x10 *}\n" +
+	"\bMarkKind\x12\x19\n" +
+	"\x15MARK_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12MARK_KIND_REMOVING\x10\x01\x12\x15\n" +
+	"\x11MARK_KIND_REMOVED\x10\x02\x12\x12\n" +
+	"\x0eMARK_KIND_DEAD\x10\x03\x12\x13\n" +
+	"\x0fMARK_KIND_MOVED\x10\x04B7Z5github.com/skiffmq/skiff/proto/metadata/v1;metadatav1b\x06proto3"
 
 var (
 	file_metadata_v1_record_proto_rawDescOnce sync.Once
@@ -3885,111 +4075,115 @@ func file_metadata_v1_record_proto_rawDescGZIP() []byte {
 	return file_metadata_v1_record_proto_rawDescData
 }
 
-var file_metadata_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_metadata_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_metadata_v1_record_proto_goTypes = []any{
 	(BrokerHold)(0),                   // 0: metadata.v1.BrokerHold
 	(ConfigResourceType)(0),           // 1: metadata.v1.ConfigResourceType
-	(*LineageID)(nil),                 // 2: metadata.v1.LineageID
-	(*LineageAncestor)(nil),           // 3: metadata.v1.LineageAncestor
-	(*Envelope)(nil),                  // 4: metadata.v1.Envelope
-	(*Batch)(nil),                     // 5: metadata.v1.Batch
-	(*Cause)(nil),                     // 6: metadata.v1.Cause
-	(*Reason)(nil),                    // 7: metadata.v1.Reason
-	(*Record)(nil),                    // 8: metadata.v1.Record
-	(*BrokerIDs)(nil),                 // 9: metadata.v1.BrokerIDs
-	(*DirectoryIDs)(nil),              // 10: metadata.v1.DirectoryIDs
-	(*Topic)(nil),                     // 11: metadata.v1.Topic
-	(*RemoveTopic)(nil),               // 12: metadata.v1.RemoveTopic
-	(*Partition)(nil),                 // 13: metadata.v1.Partition
-	(*PartitionChange)(nil),           // 14: metadata.v1.PartitionChange
-	(*Listener)(nil),                  // 15: metadata.v1.Listener
-	(*Feature)(nil),                   // 16: metadata.v1.Feature
-	(*RegisterBroker)(nil),            // 17: metadata.v1.RegisterBroker
-	(*UnregisterBroker)(nil),          // 18: metadata.v1.UnregisterBroker
-	(*BrokerRegistrationChange)(nil),  // 19: metadata.v1.BrokerRegistrationChange
-	(*Config)(nil),                    // 20: metadata.v1.Config
-	(*ProducerIDs)(nil),               // 21: metadata.v1.ProducerIDs
-	(*ControllerClaimed)(nil),         // 22: metadata.v1.ControllerClaimed
-	(*ControllerRegistered)(nil),      // 23: metadata.v1.ControllerRegistered
-	(*QuorumVoter)(nil),               // 24: metadata.v1.QuorumVoter
-	(*LineageStarted)(nil),            // 25: metadata.v1.LineageStarted
-	(*LineageConfirmed)(nil),          // 26: metadata.v1.LineageConfirmed
-	(*RecoveryElected)(nil),           // 27: metadata.v1.RecoveryElected
-	(*LateInventory)(nil),             // 28: metadata.v1.LateInventory
-	(*FeatureLevel)(nil),              // 29: metadata.v1.FeatureLevel
-	(*ClearElr)(nil),                  // 30: metadata.v1.ClearElr
-	(*ClientQuota)(nil),               // 31: metadata.v1.ClientQuota
-	(*QuotaEntity)(nil),               // 32: metadata.v1.QuotaEntity
-	(*RequestAnswered)(nil),           // 33: metadata.v1.RequestAnswered
-	(*AccessControlEntry)(nil),        // 34: metadata.v1.AccessControlEntry
-	(*RemoveAccessControlEntry)(nil),  // 35: metadata.v1.RemoveAccessControlEntry
-	(*UserScramCredential)(nil),       // 36: metadata.v1.UserScramCredential
-	(*RemoveUserScramCredential)(nil), // 37: metadata.v1.RemoveUserScramCredential
-	(*DelegationToken)(nil),           // 38: metadata.v1.DelegationToken
-	(*RemoveDelegationToken)(nil),     // 39: metadata.v1.RemoveDelegationToken
-	(*DeniedCertificate)(nil),         // 40: metadata.v1.DeniedCertificate
-	(*RemoveDeniedCertificate)(nil),   // 41: metadata.v1.RemoveDeniedCertificate
+	(MarkKind)(0),                     // 2: metadata.v1.MarkKind
+	(*LineageID)(nil),                 // 3: metadata.v1.LineageID
+	(*LineageAncestor)(nil),           // 4: metadata.v1.LineageAncestor
+	(*Envelope)(nil),                  // 5: metadata.v1.Envelope
+	(*Batch)(nil),                     // 6: metadata.v1.Batch
+	(*Cause)(nil),                     // 7: metadata.v1.Cause
+	(*Reason)(nil),                    // 8: metadata.v1.Reason
+	(*Record)(nil),                    // 9: metadata.v1.Record
+	(*BrokerIDs)(nil),                 // 10: metadata.v1.BrokerIDs
+	(*DirectoryIDs)(nil),              // 11: metadata.v1.DirectoryIDs
+	(*Topic)(nil),                     // 12: metadata.v1.Topic
+	(*RemoveTopic)(nil),               // 13: metadata.v1.RemoveTopic
+	(*Partition)(nil),                 // 14: metadata.v1.Partition
+	(*PartitionChange)(nil),           // 15: metadata.v1.PartitionChange
+	(*Listener)(nil),                  // 16: metadata.v1.Listener
+	(*Feature)(nil),                   // 17: metadata.v1.Feature
+	(*RegisterBroker)(nil),            // 18: metadata.v1.RegisterBroker
+	(*UnregisterBroker)(nil),          // 19: metadata.v1.UnregisterBroker
+	(*BrokerRegistrationChange)(nil),  // 20: metadata.v1.BrokerRegistrationChange
+	(*Config)(nil),                    // 21: metadata.v1.Config
+	(*ProducerIDs)(nil),               // 22: metadata.v1.ProducerIDs
+	(*ControllerClaimed)(nil),         // 23: metadata.v1.ControllerClaimed
+	(*ControllerRegistered)(nil),      // 24: metadata.v1.ControllerRegistered
+	(*QuorumVoter)(nil),               // 25: metadata.v1.QuorumVoter
+	(*LineageStarted)(nil),            // 26: metadata.v1.LineageStarted
+	(*LineageConfirmed)(nil),          // 27: metadata.v1.LineageConfirmed
+	(*RecoveryElected)(nil),           // 28: metadata.v1.RecoveryElected
+	(*LateInventory)(nil),             // 29: metadata.v1.LateInventory
+	(*FeatureLevel)(nil),              // 30: metadata.v1.FeatureLevel
+	(*ClearElr)(nil),                  // 31: metadata.v1.ClearElr
+	(*ClientQuota)(nil),               // 32: metadata.v1.ClientQuota
+	(*QuotaEntity)(nil),               // 33: metadata.v1.QuotaEntity
+	(*RequestAnswered)(nil),           // 34: metadata.v1.RequestAnswered
+	(*AccessControlEntry)(nil),        // 35: metadata.v1.AccessControlEntry
+	(*RemoveAccessControlEntry)(nil),  // 36: metadata.v1.RemoveAccessControlEntry
+	(*UserScramCredential)(nil),       // 37: metadata.v1.UserScramCredential
+	(*RemoveUserScramCredential)(nil), // 38: metadata.v1.RemoveUserScramCredential
+	(*DelegationToken)(nil),           // 39: metadata.v1.DelegationToken
+	(*RemoveDelegationToken)(nil),     // 40: metadata.v1.RemoveDelegationToken
+	(*DeniedCertificate)(nil),         // 41: metadata.v1.DeniedCertificate
+	(*RemoveDeniedCertificate)(nil),   // 42: metadata.v1.RemoveDeniedCertificate
+	(*BalanceMark)(nil),               // 43: metadata.v1.BalanceMark
 }
 var file_metadata_v1_record_proto_depIdxs = []int32{
-	2,  // 0: metadata.v1.Envelope.lineage:type_name -> metadata.v1.LineageID
-	5,  // 1: metadata.v1.Envelope.batches:type_name -> metadata.v1.Batch
-	6,  // 2: metadata.v1.Batch.cause:type_name -> metadata.v1.Cause
-	7,  // 3: metadata.v1.Batch.reason:type_name -> metadata.v1.Reason
-	8,  // 4: metadata.v1.Batch.records:type_name -> metadata.v1.Record
-	14, // 5: metadata.v1.Record.partition_change:type_name -> metadata.v1.PartitionChange
-	13, // 6: metadata.v1.Record.partition:type_name -> metadata.v1.Partition
-	11, // 7: metadata.v1.Record.topic:type_name -> metadata.v1.Topic
-	12, // 8: metadata.v1.Record.remove_topic:type_name -> metadata.v1.RemoveTopic
-	17, // 9: metadata.v1.Record.register_broker:type_name -> metadata.v1.RegisterBroker
-	18, // 10: metadata.v1.Record.unregister_broker:type_name -> metadata.v1.UnregisterBroker
-	19, // 11: metadata.v1.Record.broker_registration_change:type_name -> metadata.v1.BrokerRegistrationChange
-	20, // 12: metadata.v1.Record.config:type_name -> metadata.v1.Config
-	21, // 13: metadata.v1.Record.producer_ids:type_name -> metadata.v1.ProducerIDs
-	22, // 14: metadata.v1.Record.controller_claimed:type_name -> metadata.v1.ControllerClaimed
-	23, // 15: metadata.v1.Record.controller_registered:type_name -> metadata.v1.ControllerRegistered
-	25, // 16: metadata.v1.Record.lineage_started:type_name -> metadata.v1.LineageStarted
-	29, // 17: metadata.v1.Record.feature_level:type_name -> metadata.v1.FeatureLevel
-	30, // 18: metadata.v1.Record.clear_elr:type_name -> metadata.v1.ClearElr
-	31, // 19: metadata.v1.Record.client_quota:type_name -> metadata.v1.ClientQuota
-	34, // 20: metadata.v1.Record.access_control_entry:type_name -> metadata.v1.AccessControlEntry
-	35, // 21: metadata.v1.Record.remove_access_control_entry:type_name -> metadata.v1.RemoveAccessControlEntry
-	36, // 22: metadata.v1.Record.user_scram_credential:type_name -> metadata.v1.UserScramCredential
-	37, // 23: metadata.v1.Record.remove_user_scram_credential:type_name -> metadata.v1.RemoveUserScramCredential
-	38, // 24: metadata.v1.Record.delegation_token:type_name -> metadata.v1.DelegationToken
-	39, // 25: metadata.v1.Record.remove_delegation_token:type_name -> metadata.v1.RemoveDelegationToken
-	26, // 26: metadata.v1.Record.lineage_confirmed:type_name -> metadata.v1.LineageConfirmed
-	27, // 27: metadata.v1.Record.recovery_elected:type_name -> metadata.v1.RecoveryElected
-	33, // 28: metadata.v1.Record.request_answered:type_name -> metadata.v1.RequestAnswered
-	24, // 29: metadata.v1.Record.quorum_voter:type_name -> metadata.v1.QuorumVoter
-	40, // 30: metadata.v1.Record.denied_certificate:type_name -> metadata.v1.DeniedCertificate
-	41, // 31: metadata.v1.Record.remove_denied_certificate:type_name -> metadata.v1.RemoveDeniedCertificate
-	9,  // 32: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
-	9,  // 33: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 34: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 35: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 36: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 37: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
-	10, // 38: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
-	15, // 39: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
-	16, // 40: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
-	0,  // 41: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
-	10, // 42: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
-	10, // 43: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
-	0,  // 44: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
-	1,  // 45: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
-	15, // 46: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
-	16, // 47: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
-	2,  // 48: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
-	3,  // 49: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
-	28, // 50: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
-	32, // 51: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
-	36, // 52: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	3,  // 0: metadata.v1.Envelope.lineage:type_name -> metadata.v1.LineageID
+	6,  // 1: metadata.v1.Envelope.batches:type_name -> metadata.v1.Batch
+	7,  // 2: metadata.v1.Batch.cause:type_name -> metadata.v1.Cause
+	8,  // 3: metadata.v1.Batch.reason:type_name -> metadata.v1.Reason
+	9,  // 4: metadata.v1.Batch.records:type_name -> metadata.v1.Record
+	15, // 5: metadata.v1.Record.partition_change:type_name -> metadata.v1.PartitionChange
+	14, // 6: metadata.v1.Record.partition:type_name -> metadata.v1.Partition
+	12, // 7: metadata.v1.Record.topic:type_name -> metadata.v1.Topic
+	13, // 8: metadata.v1.Record.remove_topic:type_name -> metadata.v1.RemoveTopic
+	18, // 9: metadata.v1.Record.register_broker:type_name -> metadata.v1.RegisterBroker
+	19, // 10: metadata.v1.Record.unregister_broker:type_name -> metadata.v1.UnregisterBroker
+	20, // 11: metadata.v1.Record.broker_registration_change:type_name -> metadata.v1.BrokerRegistrationChange
+	21, // 12: metadata.v1.Record.config:type_name -> metadata.v1.Config
+	22, // 13: metadata.v1.Record.producer_ids:type_name -> metadata.v1.ProducerIDs
+	23, // 14: metadata.v1.Record.controller_claimed:type_name -> metadata.v1.ControllerClaimed
+	24, // 15: metadata.v1.Record.controller_registered:type_name -> metadata.v1.ControllerRegistered
+	26, // 16: metadata.v1.Record.lineage_started:type_name -> metadata.v1.LineageStarted
+	30, // 17: metadata.v1.Record.feature_level:type_name -> metadata.v1.FeatureLevel
+	31, // 18: metadata.v1.Record.clear_elr:type_name -> metadata.v1.ClearElr
+	32, // 19: metadata.v1.Record.client_quota:type_name -> metadata.v1.ClientQuota
+	35, // 20: metadata.v1.Record.access_control_entry:type_name -> metadata.v1.AccessControlEntry
+	36, // 21: metadata.v1.Record.remove_access_control_entry:type_name -> metadata.v1.RemoveAccessControlEntry
+	37, // 22: metadata.v1.Record.user_scram_credential:type_name -> metadata.v1.UserScramCredential
+	38, // 23: metadata.v1.Record.remove_user_scram_credential:type_name -> metadata.v1.RemoveUserScramCredential
+	39, // 24: metadata.v1.Record.delegation_token:type_name -> metadata.v1.DelegationToken
+	40, // 25: metadata.v1.Record.remove_delegation_token:type_name -> metadata.v1.RemoveDelegationToken
+	27, // 26: metadata.v1.Record.lineage_confirmed:type_name -> metadata.v1.LineageConfirmed
+	28, // 27: metadata.v1.Record.recovery_elected:type_name -> metadata.v1.RecoveryElected
+	34, // 28: metadata.v1.Record.request_answered:type_name -> metadata.v1.RequestAnswered
+	25, // 29: metadata.v1.Record.quorum_voter:type_name -> metadata.v1.QuorumVoter
+	41, // 30: metadata.v1.Record.denied_certificate:type_name -> metadata.v1.DeniedCertificate
+	42, // 31: metadata.v1.Record.remove_denied_certificate:type_name -> metadata.v1.RemoveDeniedCertificate
+	43, // 32: metadata.v1.Record.balance_mark:type_name -> metadata.v1.BalanceMark
+	10, // 33: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
+	10, // 34: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 35: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 36: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 37: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
+	10, // 38: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
+	11, // 39: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
+	16, // 40: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
+	17, // 41: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
+	0,  // 42: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
+	11, // 43: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
+	11, // 44: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
+	0,  // 45: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
+	1,  // 46: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
+	16, // 47: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
+	17, // 48: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
+	3,  // 49: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
+	4,  // 50: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
+	29, // 51: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
+	33, // 52: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
+	37, // 53: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
+	2,  // 54: metadata.v1.BalanceMark.kind:type_name -> metadata.v1.MarkKind
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_metadata_v1_record_proto_init() }
@@ -4026,6 +4220,7 @@ func file_metadata_v1_record_proto_init() {
 		(*Record_QuorumVoter)(nil),
 		(*Record_DeniedCertificate)(nil),
 		(*Record_RemoveDeniedCertificate)(nil),
+		(*Record_BalanceMark)(nil),
 	}
 	file_metadata_v1_record_proto_msgTypes[12].OneofWrappers = []any{}
 	file_metadata_v1_record_proto_msgTypes[15].OneofWrappers = []any{}
@@ -4038,8 +4233,8 @@ func file_metadata_v1_record_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metadata_v1_record_proto_rawDesc), len(file_metadata_v1_record_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   40,
+			NumEnums:      3,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
