@@ -143,6 +143,22 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.clearELR(k.ClearElr)
 	case *metadatav1.Record_ClientQuota:
 		return f.clientQuota(k.ClientQuota)
+	case *metadatav1.Record_LineageConfirmed:
+		return f.lineageConfirmed()
+	case *metadatav1.Record_RecoveryElected:
+		return f.recoveryElected(k.RecoveryElected)
+	case *metadatav1.Record_RequestAnswered:
+		return f.requestAnswered(k.RequestAnswered)
+	case *metadatav1.Record_LineageStarted: // only init and restore start a lineage, before its log exists
+		return violation(0, "lineage", "LineageStarted is not allowed in an entry")
+	default:
+		return f.securityRecord(r)
+	}
+}
+
+// securityRecord folds the remaining kinds.
+func (f *fold) securityRecord(r *metadatav1.Record) error {
+	switch k := r.GetKind().(type) {
 	case *metadatav1.Record_AccessControlEntry:
 		return f.accessControlEntry(k.AccessControlEntry)
 	case *metadatav1.Record_RemoveAccessControlEntry:
@@ -159,14 +175,6 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.deniedCertificate(k.DeniedCertificate)
 	case *metadatav1.Record_RemoveDeniedCertificate:
 		return f.removeDeniedCertificate(k.RemoveDeniedCertificate)
-	case *metadatav1.Record_LineageConfirmed:
-		return f.lineageConfirmed()
-	case *metadatav1.Record_RecoveryElected:
-		return f.recoveryElected(k.RecoveryElected)
-	case *metadatav1.Record_RequestAnswered:
-		return f.requestAnswered(k.RequestAnswered)
-	case *metadatav1.Record_LineageStarted: // only init and restore start a lineage, before its log exists
-		return violation(0, "lineage", "LineageStarted is not allowed in an entry")
 	default:
 		return violation(0, "record", "unknown record kind")
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // kind is the type of a value: a validator, and a description for error messages.
@@ -66,6 +68,9 @@ var (
 	policyList = kind{want: "delete, compact, both separated by a comma, or an empty value", ok: func(s string) bool {
 		list := splitList(s)
 		return !slices.ContainsFunc(list, func(word string) bool { return word != "compact" && word != "delete" })
+	}}
+	topicList = kind{want: "topic names separated by commas", ok: func(s string) bool {
+		return topicconfig.ValidateServer(topicconfig.BalanceExcludedTopics, s) == nil
 	}}
 	pattern = kind{want: "a regular expression (https://golang.org/s/re2syntax)", ok: func(s string) bool {
 		_, err := compilePattern(s)

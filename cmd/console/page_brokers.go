@@ -16,8 +16,13 @@ type brokersData struct {
 	SizeBytes                  *int64
 	Rows                       []brokerRow
 	Pager                      pager
+	Balance                    inspect.Balance
+	BalanceError               error
 	Measurement                measurement
 }
+
+// plannedMovesMax bounds the balancer's moves on the page. `skiff balance status` lists more.
+const plannedMovesMax = 20
 
 // brokerRow is a broker with its traffic.
 type brokerRow struct {
@@ -54,6 +59,11 @@ func (c *Console) brokersPage(r *request) (*view, error) {
 	data := brokersData{Verdict: c.currentVerdict(r, c.past.ClusterVerdict(r.moment)), Measurement: measurementOf("Sizes, disks and traffic", measured)}
 	for _, row := range rows {
 		data.add(row)
+	}
+	if !r.Past {
+		b := fetch(r, "balance", measureAge(0), c.cluster.Balance)()
+		data.Balance, data.BalanceError = b.Value, b.Err
+		data.Balance.Plan.Moves = b.Value.Plan.Moves[:min(len(b.Value.Plan.Moves), plannedMovesMax)]
 	}
 	data.Rows, data.Pager = paginate(r, rows, rowsMax)
 	return &view{Title: "Brokers", Data: data, JSON: twin}, nil

@@ -138,6 +138,7 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image) (*Diagnosis, 
 	} else {
 		brokers.hanging, brokers.hangingError = c.findHanging(ctx, brokers)
 		brokers.addTo(r)
+		c.examineBalance(ctx, r)
 		d.faults = brokers.faults()
 	}
 	r.Healthy = len(r.Problems) == 0

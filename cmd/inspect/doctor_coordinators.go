@@ -44,6 +44,24 @@ func (s *brokerSurvey) uncompactedInternalTopics() (list []*Problem) {
 	return list
 }
 
+// thinInternalTopicNotes names the internal topics that were created before the other brokers had joined. The balancer
+// never changes a replication factor.
+func (s *brokerSurvey) thinInternalTopicNotes() (notes []string) {
+	const recommended = 3
+	wanted := min(s.image.NumBrokers(), recommended)
+	for _, t := range internalTopics {
+		topic, exists := s.image.TopicByName(t.name)
+		if !exists {
+			continue
+		}
+		if p, _ := topic.Partition(0); len(p.Replicas) < wanted {
+			notes = append(notes, fmt.Sprintf("%s has replication factor %d, although the cluster has brokers for %d; "+
+				"`skiff reassign plan --replication-factor %d --topic %s` plans the missing replicas", t.name, len(p.Replicas), wanted, wanted, t.name))
+		}
+	}
+	return notes
+}
+
 // transactionsTopicNotes names the configs with which __transaction_state can lose a decision. They are not problems,
 // because an operator may have chosen speed or availability.
 func (s *brokerSurvey) transactionsTopicNotes() (notes []string) {

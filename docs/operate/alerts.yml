@@ -194,6 +194,13 @@ groups:
         annotations:
           summary: "An unclean leader election may have lost acknowledged records."
           command: skiff history --since 1h
+      - alert: SkiffBalancerStuck
+        expr: max by (cluster) (skiff_balancer_problems) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The balancer cannot remove a broker, replace a dead one, or relieve a full directory."
+          command: skiff balance status
       - alert: SkiffManyFailedLogins
         expr: sum by (cluster, listener) (rate(skiff_listener_authentication_failures_total[5m])) > 1
         for: 10m

@@ -16,7 +16,7 @@ var serverSchema = func() []Key {
 			keys = append(keys, k.onServer())
 		}
 	}
-	for _, k := range slices.Concat(brokerOnly, connectionLimits, brokerUnused) {
+	for _, k := range slices.Concat(brokerOnly, connectionLimits, brokerUnused, balanceKeys) {
 		k.ServerName = k.Name
 		keys = append(keys, k)
 	}

@@ -369,6 +369,7 @@ func (c *Core) decisionEnv(now time.Time) *controller.Env {
 	env.Liveness = c.liveness
 	env.Inventories = c.recovery.inventories
 	env.Mutations = c.mutations
+	env.Balancer = c.balance.state
 	env.UsageReports = c.usage
 	if c.cfg.Voters != nil {
 		env.Voters = c.cfg.Voters()

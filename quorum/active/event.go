@@ -73,6 +73,13 @@ type ProbeAnswered struct {
 	Remote string
 }
 
+// BalancePlanned carries the result of the PlanBalance effect with this id.
+type BalancePlanned struct {
+	ID   uint64
+	Plan *controller.BalancePlan
+	Err  error
+}
+
 // Tick reports that the time returned by Core.NextTick has been reached.
 type Tick struct{}
 
@@ -105,6 +112,7 @@ func (Contacts) event()         {}
 func (Disconnects) event()      {}
 func (BrokersChanged) event()   {}
 func (ProbeAnswered) event()    {}
+func (BalancePlanned) event()   {}
 func (Tick) event()             {}
 func (Restored) event()         {}
 func (Observed) event()         {}
@@ -174,6 +182,12 @@ type Probe struct {
 	Timeout time.Duration
 }
 
+// PlanBalance requests a call of its Run method outside the event loop. The result comes back as BalancePlanned.
+type PlanBalance struct {
+	ID    uint64
+	Input *controller.BalanceInput
+}
+
 // LogLine writes a line to the process log.
 type LogLine struct {
 	Level   hclog.Level
@@ -188,5 +202,6 @@ func (Propose) effect()      {}
 func (VerifyLeader) effect() {}
 func (Respond) effect()      {}
 func (Probe) effect()        {}
+func (PlanBalance) effect()  {}
 func (LogLine) effect()      {}
 func (Halt) effect()         {}

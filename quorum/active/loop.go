@@ -110,6 +110,8 @@ func (l *Loop) step(ctx context.Context, events []Event) error {
 			e.Op.Deliver(e.Outcome)
 		case Probe:
 			l.probe(ctx, e)
+		case PlanBalance:
+			go func() { l.box.post(e.Run()) }()
 		case LogLine:
 			l.cfg.Logger.Log(e.Level, e.Message, e.Args...)
 		case Halt:

@@ -52,6 +52,7 @@ func (c *Core) startTasks(now time.Time, img *fsm.Image) {
 	c.mutations.Reset()
 	c.usage.Reset()
 	c.unclean = uncleanElections{}
+	c.balance = balancing{state: &controller.Balancer{}}
 	c.watch.Claimed(img, now)
 	c.nextTick = now.Add(c.cfg.tick())
 	for _, r := range c.tasks {
@@ -85,6 +86,7 @@ func (c *Core) onTick(now time.Time) {
 	c.extendSessionsAfterStall(now)
 	c.unclean.due = true
 	c.nextTick = now.Add(c.cfg.tick())
+	c.maybeBeginBalanceRound() // first, so that the tasks below get ahead of it in the queue
 	for _, r := range c.tasks {
 		if r.running || now.Before(r.at) {
 			continue

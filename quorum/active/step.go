@@ -81,6 +81,7 @@ type Core struct {
 	// recovery schedules the elections after a restore.
 	recovery recovery
 	unclean  uncleanElections
+	balance  balancing
 	// tasks are checked at every tick.
 	tasks    []*periodicTask
 	nextTick time.Time
@@ -109,6 +110,8 @@ type Counts struct {
 	Fencings [NumFencings]uint64
 	// UncleanElections counts the unclean elections that this node decided.
 	UncleanElections uint64
+	// BalanceMoves counts the moves that the balancer started on this node.
+	BalanceMoves uint64
 }
 
 // NewCore makes a Core that is idle.
@@ -123,6 +126,7 @@ func NewCore(cfg Config) *Core {
 		mutations: controller.NewMutationQuotas(),
 		usage:     controller.NewUsageReports(),
 		tasks:     newPeriodicTasks(cfg),
+		balance:   balancing{state: &controller.Balancer{}},
 		stallMax:  cfg.SessionTimeout / 2,
 	}
 }
@@ -172,6 +176,8 @@ func (c *Core) handle(now time.Time, ev Event) {
 		c.brokersChanged, c.recovery.due = true, true
 	case ProbeAnswered:
 		c.onProbeResult(ev)
+	case BalancePlanned:
+		c.onBalancePlanned(ev)
 	case Tick:
 		c.onTick(now)
 	case Observed:
@@ -344,6 +350,9 @@ func (c *Core) Status() Status {
 	if c.tip != nil {
 		s.ControllerEpoch, s.ClaimOffset, s.InFlight = c.tip.epoch, c.tip.claimOffset, len(c.tip.inFlight)
 	}
+	if s.Active {
+		s.Balance = c.balance.state.Summary(c.nextTick)
+	}
 	return s
 }
 
@@ -369,4 +378,6 @@ type Status struct {
 	InFlight int
 	InDoubt  int
 	Counts   Counts
+	// Balance is zero unless the controller is active.
+	Balance controller.BalanceSummary
 }

@@ -236,6 +236,9 @@ func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, valu
 	code := invalid
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER {
 		code = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST // as Kafka's ConfigAdminManager, for a static key or a bad value
+		if resource.Name != "" && slices.Contains(topicconfig.BalanceKeys(), key) {
+			return itemError(invalid, "%s cannot be set for a single broker; set it for the cluster", key)
+		}
 		if resource.Name != "" && key == topicconfig.UncleanLeaderElectionEnable {
 			return itemError(invalid, "%s cannot be set for a single broker; set it for the cluster or for a topic", key)
 		}

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"iter"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -35,6 +36,9 @@ func HoldBroker(img *fsm.Image, env *Env, req *controllerv1.HoldBrokerRequest) D
 	case b.HeldFenced() && req.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_DRAINED:
 		return refuse[*controllerv1.HoldBrokerResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 			"broker %d was fenced by an operator, and draining would unfence it; run `skiff broker resume %d` first", b.ID, b.ID)
+	case img.Removing(b.ID) && !b.HeldFenced() && req.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED:
+		return refuse[*controllerv1.HoldBrokerResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
+			"broker %d is being removed; to keep it, run `skiff broker remove --cancel %d`", b.ID, b.ID)
 	}
 	h := &holding{img: img, env: env, broker: b, hold: req.GetHold()}
 	var records []*metadatav1.Record
@@ -67,6 +71,8 @@ type holding struct {
 	broker *fsm.Broker
 	// hold is the requested state.
 	hold metadatav1.BrokerHold
+	// alsoDrained lists the brokers that the same decision drains.
+	alsoDrained []int32
 	// remaining counts the partitions that a drained broker keeps leading because no other replica can.
 	remaining int32
 }
@@ -91,6 +97,9 @@ func (h *holding) fence() []*metadatav1.Record {
 // that drained brokers still lead. [BalanceLeaders] later returns its preferred partitions. A fenced broker is unfenced
 // by its next heartbeat.
 func (h *holding) resume() []*metadatav1.Record {
+	if h.img.Removing(h.broker.ID) { // it was fenced, and the removal may need its records
+		h.hold = metadatav1.BrokerHold_BROKER_HOLD_DRAINED
+	}
 	records := h.holdRecord(nil)
 	for b := range h.img.Brokers() {
 		if b.ID != h.broker.ID && b.Drained() && h.broker.Drained() {
@@ -133,7 +142,7 @@ func (h *holding) isDrained(id int32) bool {
 		return h.hold == metadatav1.BrokerHold_BROKER_HOLD_DRAINED
 	}
 	b, ok := h.img.Broker(id)
-	return ok && b.Drained()
+	return ok && b.Drained() || slices.Contains(h.alsoDrained, id)
 }
 
 // ledByDrained yields the partitions that drained brokers lead.

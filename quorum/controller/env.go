@@ -49,6 +49,8 @@ type SoftState struct {
 	Inventories *Inventories
 	// UsageReports holds the free space and replica sizes that brokers have reported. Nil counts as empty.
 	UsageReports *UsageReports
+	// Balancer holds the balancer's timers and its latest plan. Only the balancer's decisions need it.
+	Balancer *Balancer
 	// Voters are the Raft voters. If it is nil, the registered quorum nodes count as the voters.
 	Voters []Voter
 }

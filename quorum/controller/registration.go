@@ -80,6 +80,9 @@ func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*me
 	if known {
 		rec.Hold = was.Hold
 	}
+	if img.Removing(req.GetBrokerId()) && rec.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED {
+		rec.Hold = metadatav1.BrokerHold_BROKER_HOLD_DRAINED
+	}
 	var records []*metadatav1.Record
 	var why *metadatav1.Reason
 	if known && was.Epoch != fsm.VoidEpoch && bytes.Equal(was.IncarnationID.Bytes(), req.GetIncarnationId()) {

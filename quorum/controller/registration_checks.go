@@ -41,6 +41,9 @@ func (e *Env) checkRegistration(img *fsm.Image, req *controllerv1.RegisterReques
 	if err != nil || incarnation.IsZero() {
 		return refusal(invalid, "broker %d sent an invalid incarnation id; expected 16 bytes, not all zero", req.GetBrokerId())
 	}
+	if r := checkNotRemoved(img, req); r != nil {
+		return r
+	}
 	if r := e.checkNotAlive(img, req, incarnation); r != nil {
 		return r
 	}

@@ -37,13 +37,17 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"ListStrays":         refusedWhile(ListStrays, &controllerv1.ListStraysRequest{}),
 		"DescribeUsage":      refusedWhile(DescribeUsage, &controllerv1.DescribeUsageRequest{}),
 
+		"RemoveBrokers":   refusedWhile(planned((*BalancePlan).RemoveBrokers), &controllerv1.RemoveBrokersRequest{BrokerIds: []int32{1}}),
+		"ApplyBalance":    refusedWhile(planned((*BalancePlan).ApplyBalance), &controllerv1.ApplyBalanceRequest{}),
+		"DescribeBalance": refusedWhile(planned((*BalancePlan).DescribeBalance), &controllerv1.DescribeBalanceRequest{}),
+
 		"DenyCertificate":        refusedWhile(DenyCertificate, &controllerv1.DenyCertificateRequest{}),
 		"AllowCertificate":       refusedWhile(AllowCertificate, &controllerv1.AllowCertificateRequest{}),
 		"ListDeniedCertificates": refusedWhile(ListDeniedCertificates, &controllerv1.ListDeniedCertificatesRequest{}),
 	}
 	maps.Copy(requests, securityRequests())
 	goesOn := map[string]bool{
-		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true, "Diagnose": true,
+		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true, "Diagnose": true, "DescribeBalance": true,
 		"ListAcls": true, "ListScramCredentials": true, "ListDelegationTokens": true, "DescribeUsage": true,
 		"DenyCertificate": true, "AllowCertificate": true, "ListDeniedCertificates": true,
 	}

@@ -276,6 +276,7 @@ func (w *world) cmdFailover(*datadriven.TestData) string {
 	w.liveness.Reset(w.img, w.env.Now)
 	w.env.Inventories.Reset(w.img.AppliedOffset(), w.env.Now)
 	w.watch.Claimed(w.img, w.env.Now)
+	w.env.Balancer = &Balancer{}
 	return ""
 }
 

@@ -54,6 +54,10 @@ func brokerText(b *fsm.Broker) string {
 // recordText formats a record as one line.
 func (w *world) recordText(r *metadatav1.Record) string {
 	switch k := r.GetKind().(type) {
+	case *metadatav1.Record_DeniedCertificate:
+		return "deny " + k.DeniedCertificate.GetName()
+	case *metadatav1.Record_BalanceMark:
+		return w.markText(k.BalanceMark)
 	case *metadatav1.Record_PartitionChange:
 		return w.partitionChangeText(k.PartitionChange)
 	case *metadatav1.Record_Partition:

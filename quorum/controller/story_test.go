@@ -82,7 +82,7 @@ func newWorld(t tester) *world {
 	w.env = &Env{
 		Now: start, Rand: rand.New(rand.NewPCG(1, 2)), Limits: DefaultLimits(), Defaults: KafkaDefaults(),
 		Cause: &metadatav1.Cause{Principal: "User:story"}, RequestID: fsm.UUID{0xbb, 1},
-		SoftState: SoftState{Liveness: w.liveness, Inventories: NewInventories(), Mutations: NewMutationQuotas(), UsageReports: NewUsageReports()},
+		SoftState: SoftState{Liveness: w.liveness, Inventories: NewInventories(), Mutations: NewMutationQuotas(), Balancer: &Balancer{}, UsageReports: NewUsageReports()},
 	}
 	w.env.Inventories.Reset(-1, start)
 	return w
@@ -106,6 +106,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"usage": w.cmdUsage, "describe-usage": w.cmdDescribeUsage,
 	}
 	maps.Copy(commands, w.securityCommands())
+	maps.Copy(commands, w.balancerCommands())
 	command, ok := commands[d.Cmd]
 	if !ok {
 		w.t.Fatalf("unknown command %s", d.Cmd)

@@ -38,14 +38,18 @@ func UnregisterBroker(img *fsm.Image, env *Env, req *controllerv1.UnregisterBrok
 			reply.Warning = fmt.Sprintf("the certificate of broker %d still works: %s", id, obstacle)
 		}
 	}
-	records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_UnregisterBroker{
-		UnregisterBroker: &metadatav1.UnregisterBroker{BrokerId: id, BrokerEpoch: b.Epoch},
-	}})
+	records = append(records, unregisterRecord(b))
 	return Decision[*controllerv1.UnregisterBrokerResponse]{
 		Batches: env.batches(img, reason("broker_unregistered", "broker %d was unregistered by request", id), records),
 		Reply:   reply,
 		Update:  func(s *SoftState) { s.Liveness.Forget(id) },
 	}
+}
+
+func unregisterRecord(b *fsm.Broker) *metadatav1.Record {
+	return &metadatav1.Record{Kind: &metadatav1.Record_UnregisterBroker{
+		UnregisterBroker: &metadatav1.UnregisterBroker{BrokerId: b.ID, BrokerEpoch: b.Epoch},
+	}}
 }
 
 // denyBroker returns the record that denies a broker's node name. Otherwise it returns the obstacle and the next step.

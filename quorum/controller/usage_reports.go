@@ -27,6 +27,7 @@ const (
 // after a failover, the controller asks for everything again. Reading from a nil *UsageReports finds no reports.
 type UsageReports struct {
 	brokers map[int32]*usageReport
+	changes uint64
 }
 
 // usageReport is the sum of one broker's requests.
@@ -42,6 +43,14 @@ type usageReport struct {
 
 // NewUsageReports returns an empty state.
 func NewUsageReports() *UsageReports { return &UsageReports{brokers: map[int32]*usageReport{}} }
+
+// Changes returns a number that grows with every stored request.
+func (r *UsageReports) Changes() uint64 {
+	if r == nil {
+		return 0
+	}
+	return r.changes
+}
 
 // Reset drops all reports. It is called when a claim opens.
 func (r *UsageReports) Reset() { clear(r.brokers) }
@@ -160,6 +169,7 @@ func checkTopicUsage(t *controllerv1.TopicUsage) error {
 
 // store adds a valid request to its broker's report.
 func (r *UsageReports) store(img *fsm.Image, req *controllerv1.ReportUsageRequest) {
+	r.changes++
 	if req.GetReplace() {
 		// An unregistered broker leaves its report behind. Dropping it here bounds the memory without a hook in each removal.
 		maps.DeleteFunc(r.brokers, func(id int32, report *usageReport) bool {

@@ -105,6 +105,11 @@ func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.His
 			list = append(list, brokerChange(b))
 		}
 	}
+	for _, key := range d.Marks {
+		if key.Kind != fsm.MarkMoved && !f.Registrations && (f.all() || slices.Contains(f.Brokers, key.Broker)) {
+			list = append(list, markChange(key, after))
+		}
+	}
 	if f.Registrations {
 		return list
 	}
@@ -139,6 +144,14 @@ func brokerChange(b fsm.BrokerDelta) *quorumv1.HistoryChange {
 		}
 	default:
 		c.Text = fmt.Sprintf("broker %d: %s -> %s", b.ID, c.GetBefore(), c.GetAfter())
+	}
+	return c
+}
+
+func markChange(key fsm.MarkKey, after *fsm.Image) *quorumv1.HistoryChange {
+	c := &quorumv1.HistoryChange{Kind: "broker", Subject: fmt.Sprint(key.Broker), After: key.String(), Text: key.String()}
+	if _, set := after.Mark(key); !set {
+		c.Before, c.After, c.Text = key.String(), "", fmt.Sprintf("broker %d is no longer being emptied", key.Broker)
 	}
 	return c
 }

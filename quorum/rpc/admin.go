@@ -15,6 +15,8 @@ import (
 type adminService struct {
 	controllerv1.UnimplementedAdminServiceServer
 	Deps
+	// planning holds a token while a request runs the planner and decides with its plan.
+	planning chan struct{}
 }
 
 // withContext is a request that names its principal, request id and timeout.
@@ -33,14 +35,14 @@ func doAdmin[Req withContext, Resp any](ctx context.Context, d Deps, decide deci
 	}
 	// Dry runs skip the leadership proof. The proof may append an entry, and then the real request would no longer get
 	// the offsets that the dry run showed.
-	by.allowStale = controller.IsDryRun(req) || kind == "Diagnose"
+	by.allowStale = controller.IsDryRun(req) || kind == "Diagnose" || kind == "DescribeBalance"
 	return do(ctx, d, controller.Idempotent(controller.RefuseLate(controller.WithDryRun(decide))), req, by)
 }
 
 // growing lists the requests that enlarge the metadata or move data and are not needed to keep the cluster running.
 var growing = map[string]bool{
 	"CreateTopics": true, "CreatePartitions": true, "UndeleteTopic": true, "AlterConfigs": true, "AlterReassignments": true,
-	"AlterClientQuotas": true, "UpdateFeatures": true, "ElectLeaders": true,
+	"AlterClientQuotas": true, "UpdateFeatures": true, "ElectLeaders": true, "ApplyBalance": true,
 	"CreateAcls": true, "AlterScramCredentials": true, "CreateDelegationToken": true,
 }
 

@@ -97,7 +97,7 @@ func RegisterServices(s grpc.ServiceRegistrar, d Deps) {
 		Deps: d, heartbeats: newLockedCoalescer(),
 		reports: make(chan struct{}, maxReports),
 	})
-	controllerv1.RegisterAdminServiceServer(s, &adminService{Deps: d})
+	controllerv1.RegisterAdminServiceServer(s, &adminService{Deps: d, planning: make(chan struct{}, 1)})
 	controllerv1.RegisterSecurityServiceServer(s, &securityService{Deps: d})
 	controllerv1.RegisterMetadataServiceServer(s, &metadataService{
 		Deps: d, slots: make(chan struct{}, maxFollowers), historyReaders: make(chan struct{}, maxHistoryReaders), forPublic: newPublicService(d),

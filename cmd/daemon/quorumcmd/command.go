@@ -174,6 +174,9 @@ func defaults(cfg *config.Quorum) controller.Defaults {
 			d.Topics[key.ServerName] = value
 		}
 	}
+	for _, name := range topicconfig.BalanceKeys() {
+		d.Topics[name] = values[name]
+	}
 	return d
 }
 

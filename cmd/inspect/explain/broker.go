@@ -89,7 +89,10 @@ func since(f Facts, id int32) string {
 
 // restrictions reports a drain, and failed or cordoned directories.
 func (e *Explanation) restrictions(f Facts, b *fsm.Broker) {
-	if b.Drained() {
+	if f.Image.Removing(b.ID) {
+		e.because("an operator is removing it: %d replicas must still move to other brokers", f.Image.NumReplicasOf(b.ID))
+		e.needs("skiff balance status shows the moves; skiff broker remove --cancel %d keeps the broker", b.ID)
+	} else if b.Drained() {
 		e.because("an operator drained it: it gets no new replicas, and leads only partitions that no other broker can lead")
 		e.needs("skiff broker resume %d ends the drain", b.ID)
 	}

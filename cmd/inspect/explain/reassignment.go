@@ -3,8 +3,11 @@ package explain
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/controller"
 )
 
 // Waits lists what a partition's reassignment is waiting for. The list is empty if no reassignment is running.
@@ -51,6 +54,19 @@ func (e *Explanation) reassigned(f Facts, p fsm.Partition) {
 		return
 	}
 	e.because("its replicas are being reassigned: adding %v, removing %v", p.Adding, p.Removing)
+	for _, event := range slices.Backward(f.Events) {
+		code := event.GetReason().GetCode()
+		chosen := strings.HasPrefix(code, controller.BalanceReasonPrefix)
+		if !slices.ContainsFunc(event.GetChanges(), func(c *quorumv1.HistoryChange) bool { return c.GetSubject() == e.Subject }) {
+			continue
+		}
+		if chosen {
+			e.because("the balancer moves it, because %s", Reason(event))
+		}
+		if chosen || code == "reassignment_started" {
+			break
+		}
+	}
 	for _, wait := range Waits(f, p) {
 		e.because("the reassignment waits for %s", wait)
 	}

@@ -18,7 +18,7 @@ func (f *finder) brokerDrain() *cobra.Command {
 but gets no new replicas. It leads a partition only if no other replica can.
 
 The broker stays drained, even after a restart, until you run "skiff broker resume ID". To move its
-replicas too, use "skiff reassign plan --exclude-broker ID". If you have fenced the broker, resume
+replicas too, use "skiff broker remove ID". If you have fenced the broker, resume
 it first.`,
 	})
 }

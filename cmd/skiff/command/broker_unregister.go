@@ -14,12 +14,12 @@ import (
 func (f *finder) brokerUnregister() *cobra.Command {
 	var dryRun, keepCertificate bool
 	cmd := &cobra.Command{
-		Use: "unregister ID", Short: "Remove a broker from the cluster", Args: oneArg,
+		Use: "unregister ID", Short: "Delete a stopped broker's registration, and leave its replicas assigned", Args: oneArg,
 		Long: `Remove a broker's registration. The broker leaves all ISRs and stops leading partitions, but stays
 in their replica lists.
 
-Move its replicas first with "skiff reassign plan --exclude-broker ID". Then stop the process:
-the command refuses a running broker.
+The command refuses a running broker. To take a broker out of the cluster for good, use
+"skiff broker remove", which moves its replicas first.
 
 With TLS, the command also denies the broker's certificate. Pass --keep-certificate if the broker
 will return, for example with an empty disk.`,

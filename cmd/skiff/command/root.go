@@ -47,7 +47,7 @@ func Command() *cobra.Command {
 	addHelpGroup(root, "Use a cluster:", consoleCommand(), topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
 	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
 	addHelpGroup(root, "Diagnose problems:", doctorCommand(), explainCommand(), historyCommand(), healthCommand(), debugCommand(), logCommand(), versionCommand())
-	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), reassignCommand(), electCommand(), featureCommand())
+	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), balanceCommand(), reassignCommand(), electCommand(), featureCommand())
 	addHelpGroup(root, toolGroup, profileCommand())
 	root.SetHelpCommandGroupID(toolGroup)
 	root.SetCompletionCommandGroupID(toolGroup)
