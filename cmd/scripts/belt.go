@@ -54,6 +54,8 @@ func (c *call) belt(ctx context.Context) error {
 		})
 	case verb == "http-ready" && count == 2 && timed:
 		return await(ctx, timeout, func(ctx context.Context) error { return get(ctx, first) })
+	case verb == "template" && count == 2 && strings.HasPrefix(first, "/etc/confluent/docker/") && second == "/etc/kafka/kafka.properties":
+		return nil // it would write the variables into the file, and they override that file anyway
 	case verb == "ensure" && count == 1:
 		if c.getenv(first) == "" {
 			return exit.Failed("set the variable", "%s is required.", first)

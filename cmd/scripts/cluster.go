@@ -64,16 +64,16 @@ func apiVersionsOf(ctx context.Context, server *kgo.Broker) (*kmsg.ApiVersionsRe
 	return resp, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// askNode runs a script that has one subcommand, and that asks a broker or a quorum node.
-func (c *call) askNode(ctx context.Context, subcommand string, ask func(ctx context.Context, server *kgo.Broker, isQuorum bool) error) error {
+// askNode runs a script that has subcommands, and that asks a broker or a quorum node.
+func (c *call) askNode(ctx context.Context, subcommands []string, ask func(ctx context.Context, server *kgo.Broker, isQuorum bool) error) error {
 	to := c.connectionFlags()
 	c.flags.StringVarP(&to.controllers, "bootstrap-controller", "C", "", "addresses of quorum nodes, as `host:port,...`")
 	c.aliases(map[string]string{"config": "command-config"})
 	if err := c.parse(); err != nil {
 		return err
 	}
-	if !slices.Equal(c.flags.Args(), []string{subcommand}) {
-		return c.unsupported("the subcommand is %q, want %s", strings.Join(c.flags.Args(), " "), subcommand)
+	if given := strings.Join(c.flags.Args(), " "); !slices.Contains(subcommands, given) {
+		return c.unsupported("the subcommand is %q, want %s", given, strings.Join(subcommands, " or "))
 	}
 	cfg, err := c.load(to)
 	if err != nil {
@@ -84,33 +84,49 @@ func (c *call) askNode(ctx context.Context, subcommand string, ask func(ctx cont
 
 // cluster is kafka-cluster.
 func (c *call) cluster(ctx context.Context) error {
-	return c.askNode(ctx, "cluster-id", func(ctx context.Context, server *kgo.Broker, isQuorum bool) error {
-		id, err := clusterID(ctx, server, isQuorum)
-		if err == nil {
-			c.printf("Cluster ID: %s\n", id)
+	fenced := c.flags.Bool("include-fenced-brokers", false, "let list-endpoints also print fenced brokers")
+	return c.askNode(ctx, []string{"cluster-id", "list-endpoints"}, func(ctx context.Context, server *kgo.Broker, isQuorum bool) error {
+		cluster, err := describeCluster(ctx, server, isQuorum, *fenced && !isQuorum)
+		switch {
+		case err != nil:
+			return err
+		case c.flags.Arg(0) == "cluster-id":
+			c.printf("Cluster ID: %s\n", cluster.ClusterID)
+		case isQuorum:
+			const row = "%-10v %-20v %-10v %-10v %v\n"
+			c.printf(row, "ID", "HOST", "PORT", "RACK", "ENDPOINT_TYPE")
+			for _, n := range cluster.Brokers {
+				c.printf(row, n.NodeID, n.Host, n.Port, cmp.Or(text(n.Rack), "null"), "controller")
+			}
+		default:
+			const row = "%-10v %-20v %-10v %-10v %-10v %v\n"
+			c.printf(row, "ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE")
+			for _, n := range cluster.Brokers {
+				c.printf(row, n.NodeID, n.Host, n.Port, cmp.Or(text(n.Rack), "null"), map[bool]string{true: "fenced", false: "unfenced"}[n.IsFenced], "broker")
+			}
 		}
-		return err
+		return nil
 	})
 }
 
-func clusterID(ctx context.Context, server *kgo.Broker, isQuorum bool) (string, error) {
+func describeCluster(ctx context.Context, server *kgo.Broker, isQuorum, withFenced bool) (*kmsg.DescribeClusterResponse, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	if isQuorum {
+	if req.IncludeFencedBrokers = withFenced; isQuorum {
 		req.EndpointType = controllerEndpoints
 	}
 	resp, err := req.RequestWith(ctx, server)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	if resp.ErrorCode == 0 && resp.ClusterID == "" {
-		return "", errors.New("the quorum is not initialised")
+		return nil, errors.New("the quorum is not initialised")
 	}
-	return resp.ClusterID, kerr.ErrorForCode(resp.ErrorCode)
+	return resp, kerr.ErrorForCode(resp.ErrorCode)
 }
 
 // features is kafka-features.
 func (c *call) features(ctx context.Context) error {
-	return c.askNode(ctx, "describe", func(ctx context.Context, server *kgo.Broker, _ bool) error {
+	return c.askNode(ctx, []string{"describe"}, func(ctx context.Context, server *kgo.Broker, _ bool) error {
 		resp, err := apiVersionsOf(ctx, server)
 		if err != nil {
 			return err
@@ -134,8 +150,8 @@ func (c *call) features(ctx context.Context) error {
 func (c *call) quorum(ctx context.Context) error {
 	c.flags.Bool("status", false, "describe the quorum in short (the default)")
 	replication := c.flags.Bool("replication", false, "describe each node")
-	return c.askNode(ctx, "describe", func(ctx context.Context, server *kgo.Broker, isQuorum bool) error {
-		id, err := clusterID(ctx, server, isQuorum)
+	return c.askNode(ctx, []string{"describe"}, func(ctx context.Context, server *kgo.Broker, isQuorum bool) error {
+		cluster, err := describeCluster(ctx, server, isQuorum, false)
 		if err != nil {
 			return err
 		}
@@ -156,7 +172,7 @@ func (c *call) quorum(ctx context.Context) error {
 		case *replication:
 			c.printReplication(p, at)
 		default:
-			c.printQuorum(id, resp, p.CurrentVoters[at])
+			c.printQuorum(cluster.ClusterID, resp, p.CurrentVoters[at])
 		}
 		return nil
 	})
