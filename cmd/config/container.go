@@ -16,6 +16,9 @@ import (
 // CombinedVariable is set in the environment of the processes of a container that runs both roles.
 const CombinedVariable = "SKIFF_COMBINED"
 
+// InitScriptVariable is set in the environment of a script of [Container.InitScripts]. Such a script may start a server itself.
+const InitScriptVariable = "IN_SKIFF_INIT_SCRIPT"
+
 // Container is the configuration of the container image: a quorum node, a broker, or both (ADR 0054).
 type Container struct {
 	// Quorum and Broker are nil if process.roles does not include the role.
@@ -27,6 +30,8 @@ type Container struct {
 	ClusterID string
 	// Users are created at startup, unless they exist.
 	Users []ScramUser
+	// InitScripts must run before the nodes start. They can change the configuration.
+	InitScripts []string
 	// Warnings are logged once at startup.
 	Warnings []string
 }
@@ -60,7 +65,8 @@ func LoadContainer(root string, environ []string) (*Container, error) {
 	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
 	for _, step := range []func() error{
 		l.readMountedFile, l.readVariables, l.resolvePlaceholders, l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
-		l.resolveAddresses, l.resolveDirectories, l.resolveCertificates, l.resolveQuorumPort, l.resolveSASL, l.dropUnknown, l.loadRoles,
+		l.resolveAddresses, l.resolveDirectories, l.resolveInitScripts, l.resolveCertificates, l.resolveQuorumPort, l.resolveSASL,
+		l.dropUnknown, l.loadRoles,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -114,6 +120,11 @@ func (l *containerLoader) getenv(name string) (value string, ok bool) {
 		}
 	}
 	return "", false
+}
+
+// forBitnami reports whether the variables were written for Bitnami's image.
+func (l *containerLoader) forBitnami() bool {
+	return slices.ContainsFunc(l.environ, func(entry string) bool { return strings.HasPrefix(entry, "KAFKA_CFG_") })
 }
 
 func (l *containerLoader) value(key string) string { return l.settings[key].Value }

@@ -45,7 +45,27 @@ func (l *containerLoader) resolveAddresses() (err error) {
 	}
 	l.setListeners("listeners", listeners)
 	l.separateAdminPorts()
+	l.checkOwnVoter(listeners)
 	return nil
+}
+
+// checkOwnVoter warns if this container does not serve the address that the voters list for it. A new quorum then waits for ever,
+// because it needs all voters. It is no error, because a port mapping or another container of the pod can serve the address.
+func (l *containerLoader) checkOwnVoter(listeners []Listener) {
+	id, err := strconv.ParseInt(l.value("node.id"), 10, 32)
+	address, listed := l.result.Voters[int32(id)]
+	if err != nil || !listed || loopback(address) {
+		return
+	}
+	const effect = "controller.quorum.voters lists this node at %s, but %s; a new quorum starts only when all voters respond"
+	at := slices.IndexFunc(listeners, func(each Listener) bool { return each.Name == l.quorumListener() })
+	switch {
+	case at < 0:
+	case l.roles&RoleQuorum == 0:
+		l.warn(fmt.Sprintf(effect, address, "process.roles does not have controller"))
+	case !strings.HasSuffix(address, fmt.Sprint(":", listeners[at].Port)):
+		l.warn(fmt.Sprintf(effect, address, "listeners has "+listeners[at].String()))
+	}
 }
 
 // separateAdminPorts gives each node its own loopback address for the admin ports, if it finds another container's quorum node on

@@ -66,6 +66,9 @@ func (l *containerLoader) resolveSASL() error {
 	if c.path = cmp.Or(jaasFile(l.environ), l.bitnamiFile("kafka_jaas.conf")); c.clients != nil || l.bitnamiFile("kafka_jaas.conf") != "" {
 		l.setDefault("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512") // Bitnami's default
 	}
+	if err := l.resolveMissingUsers(&c, listeners); err != nil {
+		return err
+	}
 	if c.path != "" && c.clients != nil && !pathExists(c.path) { // Bitnami's image then uses the variables too
 		l.warn("the JAAS file " + c.path + " does not exist, so the users come from KAFKA_CLIENT_USERS")
 		c.path = ""
@@ -76,6 +79,26 @@ func (l *containerLoader) resolveSASL() error {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// resolveMissingUsers handles listeners that rely on Bitnami's default user. They get SCRAM, which admits no client until a user
+// is created. The other listeners work.
+func (l *containerLoader) resolveMissingUsers(c *credentials, listeners []Listener) error {
+	if !l.forBitnami() || c.path != "" || c.clients != nil || l.value("sasl.kerberos.service.name") != "" {
+		return nil
+	}
+	const fix = "set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"
+	for _, listener := range listeners {
+		if len(l.mechanisms(listener.Name)) > 0 {
+			continue
+		}
+		if listener.Name == l.interBrokerListener() {
+			return exit.Usage(fix, "configuration: brokers cannot log in to listener %s, because Bitnami's default password does not apply", listener.Name)
+		}
+		l.set(foldKey(scopedKey(listener.Name, "sasl.enabled.mechanisms")), sasl.ScramSHA256+","+sasl.ScramSHA512)
+		l.warn("listener " + listener.Name + " admits only SCRAM users that you create, because Bitnami's default password does not apply; " + fix)
 	}
 	return nil
 }

@@ -58,6 +58,9 @@ func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 			printLogins(t, &out, child)
 		}
 	}
+	for _, script := range c.InitScripts {
+		fmt.Fprintf(&out, "run %s\n", script)
+	}
 	for _, user := range c.Users {
 		fmt.Fprintf(&out, "create %s with %s\n", user.ScramID, string(user.Password))
 	}

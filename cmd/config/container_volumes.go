@@ -44,9 +44,6 @@ func (l *containerLoader) readMountedFile() error {
 			l.mounts = append(l.mounts, fields[1])
 		}
 	}
-	if scripts, _ := filepath.Glob(filepath.Join(l.root, "docker-entrypoint-initdb.d/*.sh")); scripts != nil { // the pattern is valid
-		l.warn("the scripts in /docker-entrypoint-initdb.d are not run; run them in a second container")
-	}
 	hasRoles := slices.ContainsFunc(containerVariables(l.environ), func(v variable) bool { return v.suffix == "PROCESS_ROLES" })
 	for _, dir := range configDirectories {
 		path := filepath.Join(l.root, dir, "server.properties")
@@ -72,7 +69,7 @@ func (l *containerLoader) readMountedFile() error {
 func (l *containerLoader) defaultDirectory() string {
 	// Existing data comes first, so that mounting another volume never hides it.
 	for _, dir := range slices.Concat(dataDirectories, temporaryDirectories) {
-		if pathExists(l.root, roleDirectories(dir, RoleQuorum)) || pathExists(l.root, roleDirectories(dir, RoleBroker)) {
+		if l.hasData(dir) {
 			return dir
 		}
 	}
@@ -110,6 +107,26 @@ func (l *containerLoader) resolveDirectories() error {
 		}
 	}
 	return nil
+}
+
+// resolveInitScripts finds the scripts that Bitnami's image runs before the first start of a node. The other images ignore that
+// directory, and a script that waits for the broker there would block the start.
+func (l *containerLoader) resolveInitScripts() error {
+	scripts, _ := filepath.Glob(filepath.Join(l.root, "docker-entrypoint-initdb.d/*.sh")) // the pattern is valid
+	_, nested := l.getenv(InitScriptVariable)
+	switch {
+	case scripts == nil || nested:
+	case !l.forBitnami():
+		l.warn("the scripts in /docker-entrypoint-initdb.d are not run, because no KAFKA_CFG_ variable is set; run them in a second container")
+	case !slices.ContainsFunc(splitList(l.value("log.dirs")), l.hasData):
+		l.result.InitScripts = scripts
+	}
+	return nil
+}
+
+// hasData reports whether a node has started with dir as a data directory.
+func (l *containerLoader) hasData(dir string) bool {
+	return pathExists(l.root, roleDirectories(dir, RoleQuorum)) || pathExists(l.root, roleDirectories(dir, RoleBroker))
 }
 
 // onVolume reports whether dir is on a mount other than the root file system.

@@ -54,7 +54,8 @@ func TestHealthChecksOfOtherImages(t *testing.T) {
 		`timeout 5 nc -vz kafka PORT 2>&1 | grep -q succeeded`: "9092",
 		`env A=1 sh -c '[[ 1 ]] && </dev/tcp/kafka/PORT'`:      "9092",
 		`echo PORT | xargs -I{} nc -z localhost {}`:            "9092",
-		`netstat -ltn | grep -q :PORT`:                         "9092",
+		`timeout 3 kafka-cluster.sh list-endpoints --bootstrap-controller localhost:PORT | grep -q '^1 .* controller'`: "9093",
+		`netstat -ltn | grep -q :PORT`: "9092",
 		`timeout 3 ./opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:PORT | grep -q 'id: 1'`:       "9092",
 		`timeout 3 kafka-metadata-quorum --bootstrap-controller localhost:PORT describe --status | grep -q 'LeaderId: *1'`: "9093",
 	} {
@@ -63,6 +64,19 @@ func TestHealthChecksOfOtherImages(t *testing.T) {
 			t.Errorf("%s passes with a closed port", check)
 		}
 	}
+}
+
+// The first script changes the configuration, and the second leaves a job that waits for the broker.
+func TestInitScriptsRunBeforeTheFirstStart(t *testing.T) {
+	setUp(t)
+	name := start(t, "--tmpfs", "/docker-entrypoint-initdb.d:mode=1777", "-e", "KAFKA_CFG_NODE_ID=1", image, "sh", "-ec", `cd /docker-entrypoint-initdb.d
+		echo 'echo num.partitions=3 >>/opt/bitnami/kafka/config/server.properties' >1.sh
+		echo 'kafka-topics.sh --bootstrap-server localhost:9092 --create --topic t &' >2.sh
+		exec skiff container`)
+	eventually(t, "podman", "exec", name, "sh", "-c", "kafka-topics --bootstrap-server localhost:9092 --describe --topic t | grep 'PartitionCount: 3'")
+	failing := start(t, "--tmpfs", "/docker-entrypoint-initdb.d:mode=1777", "-e", "KAFKA_CFG_NODE_ID=1", image, "sh", "-c",
+		"echo false >/docker-entrypoint-initdb.d/1.sh; exec skiff container")
+	expectExit(t, failing, "1", "run /docker-entrypoint-initdb.d/1.sh: exit status 1")
 }
 
 func TestInitContainerWaitsForTheBroker(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 
 	"github.com/hashicorp/go-hclog"
@@ -15,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/console/login"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -36,7 +38,7 @@ To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			ctx, abort, stop := untilSignal(cmd.Context())
 			defer stop()
-			if c.Config, err = config.LoadContainer("/", os.Environ()); err != nil {
+			if c.Config, err = prepareContainer(ctx); err != nil {
 				return err
 			}
 			if c.ConsoleAddress, err = containerConsoleAddress(); err != nil {
@@ -63,6 +65,23 @@ To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 	cmd.Flags().BoolVar(&c.NoInit, "no-init", false, "do not initialise a new quorum; use this to restore a snapshot")
 	cmd.Flags().StringVar(&readyMessage, "ready-message", "container ready", "`TEXT` to log when all roles are ready")
 	return cmd
+}
+
+// prepareContainer runs the user's init scripts, and returns the configuration that they leave.
+func prepareContainer(ctx context.Context) (*config.Container, error) {
+	c, err := config.LoadContainer("/", os.Environ())
+	if err != nil || c.InitScripts == nil {
+		return c, err
+	}
+	for _, path := range c.InitScripts {
+		script := exec.CommandContext(ctx, "bash", path)
+		script.Env = append(os.Environ(), config.InitScriptVariable+"=1")
+		script.Stdout, script.Stderr = os.Stdout, os.Stderr // with pipes, Run would wait for the script's background jobs
+		if err := script.Run(); err != nil {
+			return nil, exit.Failed("correct the script; it runs before the broker starts", "run %s: %w", path, err)
+		}
+	}
+	return config.LoadContainer("/", os.Environ())
 }
 
 // createUsers creates the SCRAM credentials that are missing. It keeps the others, so that a restart never undoes a change of
