@@ -659,6 +659,7 @@ spec:
             - "--set=tls.ca.file=/etc/skiff/tls/ca.crt"
             - "--set=tls.cert.file=/etc/skiff/tls/$(NODE_ID).crt"
             - "--set=tls.key.file=/etc/skiff/tls/$(NODE_ID).key"
+            - "--set=balance.mode=auto"
             - "--set=default.replication.factor=3"
             - "--set=min.insync.replicas=2"
             - "--set=super.users=User:admin;User:CN=admin"

@@ -145,7 +145,7 @@ func TestChartServesClientsOutsideWithLoginsOnly(t *testing.T) {
 	}
 	r.expectPage("https://"+r.address("skiff-console", 9600)+"/login", "", "password")
 	token := string(r.secret("skiff-metrics", "token"))
-	r.expectPage("https://"+r.address("skiff-broker-1.skiff-broker", 9644)+"/metrics", token, "skiff_build_info")
+	r.expectPage("https://"+r.address("skiff-broker-1.skiff-broker", 9645)+"/metrics", token, "skiff_build_info")
 }
 
 func (r release) expectPage(url, token, text string) {

@@ -40,7 +40,8 @@ quorum:
   replicas: 3
   # With false, the first installation leaves the quorum empty, so that you can restore a snapshot into it.
   init: true
-  config: {}
+  config:
+    balance.mode: auto
   secrets: []
   storage:
     size: 10Gi
