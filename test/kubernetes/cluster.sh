@@ -165,6 +165,7 @@ create_volumes() {
 	END
 	for i in {1..60}; do
 		mkdir -p "volumes/$i"
+		mount -t tmpfs -o size=4g volume "volumes/$i" # the balancer must not see how full the disk of this machine is
 		cat <<-END
 			---
 			{apiVersion: v1, kind: PersistentVolume, metadata: {name: volume-$i}, spec: {storageClassName: local,
