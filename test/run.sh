@@ -61,6 +61,9 @@ suite() {
 	long/moves) ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
 		verbose 60m "${RUN:-.}" ./test/moves -full -out "$(report_file)"
 		;;
+	long/balance) ## add, kill, fill, restart and remove brokers under load with balance.mode=auto (needs root; RUN)
+		verbose 20m "${RUN:-^TestBalancer}" ./test/moves -balance
+		;;
 	long/mutants) ## disable one safety check at a time, and check that a test fails (ARGS="-suite guard")
 		go run ./test/mutants "${args[@]:1}"
 		;;
@@ -134,6 +137,9 @@ suite() {
 		;;
 	bench/transactions) ## compare small transactions with Apache Kafka (ROUNDS=1; needs java and mvn)
 		TRANSACTIONS=1 test/bench/brokers-vs-kafka.sh "${ROUNDS:-1}"
+		;;
+	bench/moves) ## compare the latency of a producer with and without moves (ARGS="-copy-rate BYTES")
+		TAGS= verbose 20m TestProduceLatencyDuringMoves ./test/moves -latency
 		;;
 	bench/metadata) ## run Kafka's own metadata code and Skiff's side by side (ROUNDS=3; needs a JDK and mvn)
 		test/bench/metadata-vs-kafka.sh "${ROUNDS:-3}"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -16,6 +17,10 @@ import (
 // observer follows the metadata like a broker. This is cheaper than running the tool for each poll.
 type observer struct {
 	image atomic.Pointer[fsm.Image]
+
+	// mu guards images, which has every image so far.
+	mu     sync.Mutex
+	images []*fsm.Image
 }
 
 // observe follows the quorum until the test is over.
@@ -51,8 +56,29 @@ func (o *observer) position() (fsm.LineageID, int64) {
 }
 
 func (o *observer) replace(img *fsm.Image) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.images = append(o.images, img)
 	o.image.Store(img)
 	return nil
+}
+
+// forget drops the moves so far.
+func (o *observer) forget() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.images = o.images[len(o.images)-1:]
+}
+
+// moves returns every change of a partition's replicas so far.
+func (o *observer) moves() []Move {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var all []Move
+	for i := 1; i < len(o.images); i++ {
+		all = append(all, MovesBetween(o.images[i-1], o.images[i])...)
+	}
+	return all
 }
 
 func (o *observer) fold(e *controllerv1.EntryApplied) error {
@@ -67,8 +93,7 @@ func (o *observer) fold(e *controllerv1.EntryApplied) error {
 	if r.Err != nil {
 		return r.Err
 	}
-	o.image.Store(r.Image)
-	return nil
+	return o.replace(r.Image)
 }
 
 // await waits until the image passes the check.
