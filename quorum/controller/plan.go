@@ -20,7 +20,7 @@ type PlanOptions struct {
 	// ForcedOnly limits the plan to the moves that Exclude, Dead and Replicas require.
 	ForcedOnly bool
 	// Settled has the partitions that moved recently, and ManualTopics the topics that an operator places. Their
-	// replicas make only forced moves.
+	// replicas make only forced moves. Settled ones also leave a disk that is above DiskLimitPercent.
 	Settled      map[fsm.PartitionID]bool
 	ManualTopics []string
 	// Tolerance says which brokers count as even. A zero field selects its default.

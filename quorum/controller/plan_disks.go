@@ -188,18 +188,22 @@ func (p *planner) relieveDisks() {
 
 // relieve takes a disk down to a level, and fills no other disk beyond it. It moves the largest replicas, because the
 // topic spread then suffers least. The last one is the smallest that is enough.
+//
+// Settled replicas may leave a full disk, because a new broker has no others. They go only to disks that stay at
+// fillEven, so that nearly full disks do not pass them around.
 func (p *planner) relieve(b *plannedBroker, d *plannedDisk, level fillLevel) {
 	parts := slices.DeleteFunc(slices.Clone(b.held), func(part *plannedPartition) bool {
 		return part.size <= d.capacity>>20 || !slices.Contains(p.disksOf(part, b), d) // tiny replicas do not help
 	})
 	slices.SortStableFunc(parts, func(x, y *plannedPartition) int { return cmp.Compare(y.size, x.size) })
+	evenSettled := level == fillEven && d.before > d.limits[fillHigh]
 	var enough replicaStep
 	for _, part := range parts {
 		excess := d.final - d.limits[level]
 		if excess <= 0 || enough.part != nil && part.size < excess {
 			break
 		}
-		if !part.mayLeave(b) {
+		if mayLeave := part.mayLeave(b) || evenSettled && !part.fixed && part.isOn(b); !mayLeave {
 			continue
 		}
 		s := p.destination(replicaStep{part: part, from: b}, level, func(to *plannedBroker) bool { return !slices.Contains(to.landing, d) })

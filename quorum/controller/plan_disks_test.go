@@ -22,6 +22,24 @@ func TestSmallDiskIsRelievedAndNotFilledAgain(t *testing.T) {
 	}
 }
 
+func TestSettledReplicasLeaveAFullDiskOnlyForOneWithRoom(t *testing.T) {
+	t.Parallel()
+	f := newPlanFixture(t, "..")
+	f.topic("foo", 40, striped(planGiB, 2, 1))
+	o := PlanOptions{Settled: map[fsm.PartitionID]bool{}}
+	for id := range f.sizes {
+		o.Settled[id] = true
+	}
+	f.capacity[1], f.other[1] = 25*planGiB, planGiB
+	f.capacity[2] = 27 * planGiB // one more replica would fill it to 78 %
+	f.wantNoMoves(f.plan(o))
+	f.capacity[2] = 100 * planGiB
+	f.wantNoMoves(f.plan(PlanOptions{ManualTopics: []string{"foo"}}))
+	if p := f.plan(o); len(p.Moves) != 3 || p.Moves[0].Code != MoveDiskFull || p.Brokers[0].After.Percent != 72 {
+		t.Errorf("%+v", p)
+	}
+}
+
 // Other files fill 85 % of the one disk of a laptop.
 func TestSharedDiskIsNotRelievedButAllowsMovesThatFit(t *testing.T) {
 	t.Parallel()
