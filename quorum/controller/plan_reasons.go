@@ -111,8 +111,7 @@ func (p *planner) explain(part *plannedPartition, counts []int) (MoveCode, strin
 	}
 	switch {
 	case added == nil:
-		old, next := part.from[0], part.to[0]
-		return MoveLeaders, fmt.Sprintf("preferred leaders are being evened out: broker %d has %d and broker %d has %d", old.id, old.before.Leaders, next.id, next.before.Leaders)
+		return MoveLeaders, explainLeaders(part.from[0], part.to[0])
 	case left != nil && left.gone == MoveBrokerDead:
 		return MoveBrokerDead, fmt.Sprintf("broker %d is dead and has %s", left.id, counted(left.before.Replicas, "replica"))
 	case left != nil && left.gone != "":
@@ -127,6 +126,14 @@ func (p *planner) explain(part *plannedPartition, counts []int) (MoveCode, strin
 		return MoveDiskFull, fmt.Sprintf("a disk of broker %d is %d %% full; the limit is %d %%", left.id, d.percent(max(d.used, d.before)), DiskLimitPercent)
 	}
 	return p.explainEven(replicaStep{part, left, added}, counts)
+}
+
+// explainLeaders gives the counts only if they explain the change. They may not if the plan has other moves too.
+func explainLeaders(old, next *plannedBroker) string {
+	if old.before.Leaders <= next.before.Leaders+1 {
+		return fmt.Sprintf("preferred leaders are being evened out: broker %d takes over from broker %d to make up for other moves", next.id, old.id)
+	}
+	return fmt.Sprintf("preferred leaders are being evened out: broker %d has %d and broker %d has %d", old.id, old.before.Leaders, next.id, next.before.Leaders)
 }
 
 func (p *planner) explainEven(s replicaStep, counts []int) (MoveCode, string) {
