@@ -190,7 +190,7 @@ func (p *BalancePlan) outcome(moves []Move) *balanceOutcome {
 	auto := p.Mode == topicconfig.BalanceAuto
 	for _, problem := range p.proposal.Problems {
 		dead := slices.Contains(p.dead, problem.Broker) && problem.Code != ProblemRacks // a copy in the same rack beats none
-		if full := problem.Code == ProblemDiskFull; slices.Contains(p.removing, problem.Broker) && !full || auto && (dead || full) {
+		if full := problem.Code == ProblemDiskFull; slices.Contains(p.removing, problem.Broker) && !full || auto && (dead || full && p.fillsItsDisk(problem.Broker)) {
 			o.problems = append(o.problems, problemText(problem))
 		}
 	}
@@ -201,6 +201,12 @@ func (p *BalancePlan) outcome(moves []Move) *balanceOutcome {
 		}
 	}
 	return o
+}
+
+// fillsItsDisk reports whether a broker's replicas take at least 1 % of its disks. Otherwise other files fill them, as on
+// a laptop, and no move could help.
+func (p *BalancePlan) fillsItsDisk(broker int32) bool {
+	return slices.ContainsFunc(p.proposal.Brokers, func(b BrokerPlan) bool { return b.ID == broker && b.Before.Bytes*100 >= b.Capacity })
 }
 
 func problemText(problem Problem) string {
