@@ -212,8 +212,8 @@ func (b *balanced) bytesOn(img *fsm.Image, brokers []int32) (map[int32]int64, er
 		bytes[id] = 0
 		dir := os.DirFS(filepath.Join(b.Dir(), b.BrokerNode(id), stray.PartitionsDir))
 		segments, err := fs.Glob(dir, "*/*.log")
-		if err != nil || len(segments) < img.NumReplicasOf(id) {
-			return nil, errors.Join(err, fmt.Errorf("broker %d has only %d segments", id, len(segments)))
+		if err != nil || len(segments) != img.NumReplicasOf(id) { // a replica that has left may still be there
+			return nil, errors.Join(err, fmt.Errorf("broker %d has %d segments for %d replicas", id, len(segments), img.NumReplicasOf(id)))
 		}
 		for _, name := range segments {
 			info, err := fs.Stat(dir, name)
