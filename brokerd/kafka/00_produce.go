@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -109,11 +110,15 @@ func mayPipeline(acks int16, partitions []*produced, resp *kmsg.ProduceResponse)
 		!slices.ContainsFunc(resp.Topics, func(t kmsg.ProduceResponseTopic) bool { return len(t.Partitions) == 0 })
 }
 
-// hintProducers adds leader hints for the partitions that this broker does not lead.
+// hintProducers adds leader hints for the partitions that have a new leader or a new leader epoch.
 func (s *Server) hintProducers(listener string, partitions []*produced, resp *kmsg.ProduceResponse) {
 	hints := s.leaderHints(listener)
 	for _, p := range partitions {
-		p.out.CurrentLeader.LeaderID, p.out.CurrentLeader.LeaderEpoch = hints.of(p.id, p.out.ErrorCode)
+		failedIn := int32(math.MaxInt32)
+		if p.appended != nil {
+			failedIn = p.appended.LeaderEpoch
+		}
+		p.out.CurrentLeader.LeaderID, p.out.CurrentLeader.LeaderEpoch = hints.after(failedIn, p.id, p.out.ErrorCode)
 	}
 	for _, n := range hints.nodes {
 		b := kmsg.NewProduceResponseBroker()

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -35,6 +36,13 @@ func (s *Server) leaderHints(listener string) *leaderHints {
 // of returns the leader and leader epoch to send with an error code, or -1 and -1 for no hint. It never points to this
 // broker, because the client would retry in a tight loop.
 func (h *leaderHints) of(id fsm.PartitionID, code int16) (leader, leaderEpoch int32) {
+	return h.after(math.MaxInt32, id, code)
+}
+
+// after is like of, but it does point to this broker if that leads in a later epoch than failedIn. The end of a
+// reassignment raises the leader epoch, which fails the appends that wait for followers. Without a hint, franz-go then
+// waits up to 5 s for new metadata.
+func (h *leaderHints) after(failedIn int32, id fsm.PartitionID, code int16) (leader, leaderEpoch int32) {
 	if code != kerr.NotLeaderForPartition.Code && code != kerr.FencedLeaderEpoch.Code || !h.server.isOpen() {
 		return -1, -1
 	}
@@ -46,7 +54,7 @@ func (h *leaderHints) of(id fsm.PartitionID, code int16) (leader, leaderEpoch in
 		return -1, -1
 	}
 	p, ok := t.Partition(id.Partition)
-	if !ok || p.Leader == h.server.config.NodeID || !h.name(p.Leader) {
+	if !ok || p.Leader == h.server.config.NodeID && p.LeaderEpoch <= failedIn || !h.name(p.Leader) {
 		return -1, -1
 	}
 	return p.Leader, p.LeaderEpoch

@@ -6,10 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
@@ -104,5 +106,17 @@ func TestProduceByTopicIDOnTheWire(t *testing.T) {
 		"\x01\x00\x17" + "\x02" + "\x00\x00\x00\x02" + "\x0ctwo.example" + "\x00\x00\x23\xe8" + "\x00" + "\x00" // node endpoints
 	if string(got) != want {
 		t.Errorf("answered\n%x, want\n%x", got, want)
+	}
+}
+
+func TestAnAppendOfAnEarlierEpochIsSentBackToTheSameLeader(t *testing.T) {
+	ts := newTestServer(t, nil)
+	topic, _ := ts.image().TopicByName("foo")
+	id := fsm.PartitionID{Topic: topic.ID()}
+	p, _ := ts.image().Partition(id)
+	for failedIn, want := range map[int32]int32{p.LeaderEpoch - 1: p.Leader, p.LeaderEpoch: -1} {
+		if got, _ := ts.leaderHints("PLAINTEXT").after(failedIn, id, kerr.NotLeaderForPartition.Code); got != want {
+			t.Errorf("failed in epoch %d of %d: the hint is %d, want %d", failedIn, p.LeaderEpoch, got, want)
+		}
 	}
 }
