@@ -35,7 +35,7 @@ func (p *planner) force(s replicaStep) bool {
 		p.note(ProblemTooFewBrokers, s, "needs another broker, but only %s can receive replicas; start more brokers", counted(len(p.open), "broker"))
 	case s.to == nil:
 		p.note(ProblemNoRoom, s, "has %s, and no other broker has room for that; add brokers or disk space", bytesText(s.part.size))
-	case removal && p.absentInBetterRack(s):
+	case s.from != nil && p.absentInBetterRack(s):
 		p.note(ProblemRacks, s, "must wait for a broker that is down, because all other brokers would put two replicas in one rack")
 	default:
 		if s.from != nil && s.from.info != nil && !s.keepsRacks() {

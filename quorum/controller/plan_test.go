@@ -239,6 +239,7 @@ func TestPlanSaysWhatItCannotFix(t *testing.T) {
 		{"...", func(f *planFixture) { f.capacity[3] = 23 * planGiB }, PlanOptions{Dead: []int32{2}}, 2, "disk_full broker=3 partitions=0"},
 		{"aba", nil, PlanOptions{Exclude: []int32{2}}, 2, "too_few_racks broker=2 partitions=2"},
 		{"abab", func(f *planFixture) { f.setState(4, stateFenced, false) }, PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
+		{"abab", func(f *planFixture) { f.setState(4, stateFenced, false) }, PlanOptions{Dead: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
 		{"...", func(f *planFixture) {
 			f.set(f.key("foo", 0), &metadatav1.PartitionChange{Leader: new(fsm.NoLeader)})
 		}, PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 1, "offline broker=2 partitions=1"},
