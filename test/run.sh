@@ -81,6 +81,9 @@ suite() {
 	long/recoveries) ## destroy two of three quorum disks in 20 random runs, and check each recovery report
 		verbose 20m TestTwoOfThreeDisksAreDestroyed ./test/operations -test.parallel 4 -recoveries 20
 		;;
+	long/balancing) ## balance STARTS=1000 random clusters in virtual time; some still copy too many bytes and fail (SEED)
+		verbose 60m TestBalancerEndsSafelyAndCopiesLittle ./test/sim/balancing -starts "${STARTS:-1000}" -first "${SEED:-0}"
+		;;
 	long/autojoin) ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
 		verbose 20m TestWipedNodeVotesAgainByItself ./quorum -join-seeds 50
 		verbose 20m TestWipedControllerJoinsByItselfOverTLS ./test/operations -test.count 3 -join-limit 30s
@@ -247,7 +250,7 @@ selected() {
 }
 
 # These packages only compute, and no test of theirs has a real timeout. So CI can run them at the lowest priority.
-computing_suites=(./test/sim ./test/records ./test/transactions ./test/rules)
+computing_suites=(./test/sim ./test/sim/balancing ./test/records ./test/transactions ./test/rules)
 computing_packages=(./brokerd/brokerdtest ./brokerd/recordbatch ./fsm ./quorum/active ./quorum/controller)
 
 computing() {

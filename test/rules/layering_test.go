@@ -120,6 +120,7 @@ var layers = []string{
 	"test/bench/measure",
 	"test/bench/load",
 	"test/bench",
+	"test/sim/balancing",
 	"test/sim",
 	"test/records",
 	"test/harness",
