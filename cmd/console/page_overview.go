@@ -34,7 +34,7 @@ type overview struct {
 	Pager      pager              `json:"topics_page"`
 	// Bars is set if there are too many partitions for squares.
 	Bars    bool          `json:"-"`
-	Moves   []past.Move   `json:"moves"`
+	Moves   []runningMove `json:"moves"`
 	Why     *partitionWhy `json:"why,omitempty"`
 	Changes []past.Event  `json:"changes"`
 }
@@ -49,7 +49,7 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 	m, summary := r.moment, r.moment.Summary()
 	o := &overview{
 		Offset: m.Offset, Time: human.Time(m.Time), Verdict: verdictFrom(m.Verdict()),
-		Partitions: summary.Counts, Bars: summary.Partitions > c.squaresMax, Moves: summary.Moves(overviewMoves),
+		Partitions: summary.Counts, Bars: summary.Partitions > c.squaresMax, Moves: c.runningMoves(r),
 		Changes: m.Changes(past.Query{Limit: overviewChanges, ChangesMax: 1}).Events,
 	}
 	var diagnosis *inspect.Diagnosis

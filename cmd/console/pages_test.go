@@ -105,6 +105,9 @@ func TestOverviewOfALargeClusterShowsBarsAndProblemsFirst(t *testing.T) {
 			t.Fatal(err, done)
 		}
 		r := s.await("/", "z 1 without a leader 2 healthy 3", "1 to 25 of 26", "Running moves 1 partition", "a00-0")
+		if moves := r.Text[strings.Index(r.Text, "Running moves"):]; !strings.Contains(moves[:strings.Index(moves, "skiff reassign list")], "reassignment of") {
+			t.Errorf("the move has no reason: %s", moves)
+		}
 		if strings.Contains(r.Body, `<a class="cell`) || strings.Index(r.Text, "z 1 without") > strings.Index(r.Text, "a00 1 healthy") {
 			t.Errorf("got squares, or a healthy topic before one with a problem: %s", r.Text)
 		}

@@ -92,20 +92,14 @@ func (a *Admin) checkInSync(ctx context.Context, r *Readiness) error {
 	if d.OutOfISR == 0 {
 		return nil
 	}
-	moves, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, a.Kafka)
+	adding, err := a.addingReplicas(ctx)
 	if err != nil {
 		return err
 	}
-	adding := map[PartitionID]bool{}
-	for _, t := range moves.Topics {
-		for _, p := range t.Partitions {
-			adding[PartitionID{t.Topic, p.Partition}] = slices.Contains(p.AddingReplicas, id)
-		}
-	}
-	if i := slices.IndexFunc(d.Partitions, func(p BrokerReplica) bool { return !p.InISR && p.Leader >= 0 && !adding[p.id()] }); i >= 0 {
+	if i := slices.IndexFunc(d.Partitions, func(p BrokerReplica) bool { return !p.InISR && p.Leader >= 0 && !slices.Contains(adding[p.id()], id) }); i >= 0 {
 		r.Obstacle = fmt.Errorf("broker %d is not in the ISR of %s, which broker %d leads", id, d.Partitions[i].id(), d.Partitions[i].Leader)
 	}
-	return kerr.ErrorForCode(moves.ErrorCode)
+	return nil
 }
 
 // checkVisible fails if the broker has replicas of topics that the user may not describe. Metadata omits those silently,

@@ -99,10 +99,14 @@ type partitionCounts struct {
 	missing []int32
 	// outOfSync and adding have each broker's replicas outside the ISR: the old ones, and those of reassignments.
 	outOfSync, adding map[int32]partitionTally
+	// copies has the pairs of brokers between which a reassignment copies.
+	copies map[copyRoute]bool
 }
 
+type copyRoute struct{ from, to int32 }
+
 func (s *brokerSurvey) countPartitions() partitionCounts {
-	c := partitionCounts{outOfSync: map[int32]partitionTally{}, adding: map[int32]partitionTally{}}
+	c := partitionCounts{outOfSync: map[int32]partitionTally{}, adding: map[int32]partitionTally{}, copies: map[copyRoute]bool{}}
 	for topic := range s.image.Topics() {
 		minISR := 0
 		for n, p := range topic.Partitions() {
@@ -128,7 +132,7 @@ func (c *partitionCounts) add(topic string, n int32, p fsm.Partition, minISR int
 	lacksOld := false
 	for _, id := range missing {
 		if slices.Contains(p.Adding, id) {
-			c.adding[id] = c.adding[id].with(topic, n)
+			c.adding[id], c.copies[copyRoute{p.Leader, id}] = c.adding[id].with(topic, n), true
 		} else {
 			c.outOfSync[id], lacksOld = c.outOfSync[id].with(topic, n), true
 		}
@@ -156,7 +160,7 @@ func (s *brokerSurvey) replication(c partitionCounts, causes []*Problem) (proble
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.adding)) {
-		problems = append(problems, s.stalledMove(id, c.adding[id]).of(id))
+		problems = append(problems, s.stalledMove(id, c).of(id))
 	}
 	return problems, notes
 }
@@ -180,17 +184,35 @@ func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Problem {
 }
 
 // stalledMove returns a problem if the reassignments to a broker make no progress.
-func (s *brokerSurvey) stalledMove(id int32, set partitionTally) *Problem {
+func (s *brokerSurvey) stalledMove(id int32, c partitionCounts) *Problem {
+	set := c.adding[id]
 	cause := fmt.Sprintf("the reassignment of %s to broker %d makes no progress, for example %s", human.Count(set.count, "partition"), id, set.example)
 	cancel := "; or return to the old replicas: skiff reassign cancel " + set.example
 	switch b := s.broker(id); {
 	case b == nil || b.Fenced:
 		return newProblem(ProblemReassignment, fmt.Sprintf("see `skiff explain broker %d`", id)+cancel, "%s: that broker is not active", cause)
-	case milliseconds(b.current().GetMoveStalledMs()) >= moveStallMax:
+	case milliseconds(b.current().GetMoveStalledMs()) >= moveStallMax && !s.waitsForTurn(id, c.copies):
 		return newProblem(ProblemReassignment, "check that the replication throttles exceed the rate of the producers"+cancel,
 			"%s: no new replica has come closer to its leader for %s", cause, human.Duration(milliseconds(b.health.GetMoveStalledMs())))
 	}
 	return nil
+}
+
+// waitsForTurn reports whether every leader that a broker copies from also sends to a broker that makes progress. Those
+// copies may hold all of its reassignment.max.concurrent.copies.
+func (s *brokerSurvey) waitsForTurn(id int32, copies map[copyRoute]bool) bool {
+	busy := map[int32]bool{}
+	for route := range copies {
+		if b := s.broker(route.to); b != nil && !b.Fenced && b.current() != nil && milliseconds(b.health.GetMoveStalledMs()) < moveStallMax {
+			busy[route.from] = true
+		}
+	}
+	for route := range copies {
+		if route.to == id && !busy[route.from] {
+			return false
+		}
+	}
+	return true
 }
 
 // durabilityNotes names the brokers that ignore flush.messages and flush.ms, if they have a replica that relies on them.

@@ -3,9 +3,17 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
+	"strings"
+	"time"
 
+	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 // Move is a partition with a running reassignment.
@@ -22,7 +30,19 @@ type Move struct {
 	// are nil if the leader's size is unknown. A replica on a broker that does not respond counts as empty.
 	CopiedBytes *int64 `json:"copied_bytes"`
 	TotalBytes  *int64 `json:"total_bytes"`
+	// SecondsLeft is an estimate from the current rate. It is nil if the copy does not gain on its leader right now.
+	SecondsLeft *int64 `json:"seconds_left"`
+	// Reason says why the move was started. It is empty if the history no longer has that.
+	Reason string `json:"reason"`
 }
+
+const (
+	// moveSample is the time between the two measurements from which a rate is computed. A copy at the lowest possible
+	// limit makes one step in it.
+	moveSample = time.Second
+	// moveEvents is the number of recent events that are searched for the reasons.
+	moveEvents = 1000
+)
 
 // Moves returns the running reassignments at a moment; see [Cluster.ImageAt]. For the present it adds their sizes.
 func (c *Cluster) Moves(ctx context.Context, moment string) (r Result[[]Move], _ error) {
@@ -30,10 +50,79 @@ func (c *Cluster) Moves(ctx context.Context, moment string) (r Result[[]Move], _
 	if r.Warnings = facts.Warnings; err != nil {
 		return r, err
 	}
-	if r.Value = MovesOf(facts.Value); moment == "" {
-		r.Warnings = append(r.Warnings, c.MeasureMoves(ctx, facts.Value, r.Value)...)
+	if r.Value = MovesOf(facts.Value); len(r.Value) == 0 {
+		return r, nil
+	}
+	if err := c.addReasons(ctx, facts.Value.Image, r.Value); err != nil {
+		r.Warnings = append(r.Warnings, fmt.Sprint("cannot read the reasons for the moves: ", err))
+	}
+	if moment == "" {
+		r.Warnings = append(r.Warnings, c.timeMoves(ctx, facts.Value, r.Value)...)
 	}
 	return r, nil
+}
+
+// StartsMove reports whether a change from the history sets the adding or removing replicas of a partition. For a
+// running move, the newest such change is its start.
+func StartsMove(c *quorumv1.HistoryChange) bool {
+	return c.GetKind() == "partition" && (strings.Contains(c.GetText(), " adding [") || strings.Contains(c.GetText(), " removing ["))
+}
+
+func (c *Cluster) addReasons(ctx context.Context, img *fsm.Image, moves []Move) error {
+	brokers := map[int32]bool{}
+	for _, m := range moves {
+		brokers[slices.Concat(m.Adding, m.Removing)[0]] = true
+	}
+	history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{BrokerIds: slices.Sorted(maps.Keys(brokers)), Newest: moveEvents}))
+	reasons := map[string]string{}
+	for _, event := range history.List {
+		if event.GetChangesLeftOut() > 0 { // it may have started any move, so the older reasons may be wrong
+			clear(reasons)
+		}
+		for _, change := range event.GetChanges() {
+			if StartsMove(change) {
+				reasons[change.GetSubject()] = explain.Reason(event)
+			}
+		}
+	}
+	for i, m := range moves {
+		moves[i].Reason = reasons[PartitionID{m.Topic, m.Partition}.String()]
+	}
+	return err
+}
+
+// timeMoves is like MeasureMoves, but measures twice to estimate the time left. The configured limit would not tell that,
+// because copies share it and wait for their turn.
+func (c *Cluster) timeMoves(ctx context.Context, facts explain.Facts, moves []Move) (warnings []string) {
+	begun := time.Now()
+	warnings = c.MeasureMoves(ctx, facts, moves)
+	if len(warnings) > 0 || !slices.ContainsFunc(moves, func(m Move) bool { return m.bytesLeft() > 0 }) || !sleep.For(ctx, moveSample) {
+		return warnings
+	}
+	before, elapsed := slices.Clone(moves), time.Since(begun)
+	warnings = c.MeasureMoves(ctx, facts, moves)
+	for i, m := range moves {
+		if gained := before[i].bytesLeft() - m.bytesLeft(); gained > 0 {
+			moves[i].SecondsLeft = new(int64(math.Ceil(elapsed.Seconds() * float64(m.bytesLeft()) / float64(gained))))
+		}
+	}
+	return warnings
+}
+
+// bytesLeft returns what remains to be copied, or 0 if that is unknown.
+func (m Move) bytesLeft() int64 {
+	if m.TotalBytes == nil {
+		return 0
+	}
+	return *m.TotalBytes - *m.CopiedBytes
+}
+
+// Progress returns the copied share and the size, such as "41%" and "2.0 GiB". Both are empty if there is no size.
+func (m Move) Progress() (copied, total string) {
+	if m.TotalBytes == nil || *m.TotalBytes == 0 {
+		return "", ""
+	}
+	return fmt.Sprintf("%d%%", *m.CopiedBytes*100 / *m.TotalBytes), human.Bytes(*m.TotalBytes)
 }
 
 // MovesOf returns the running reassignments, without their sizes.

@@ -38,6 +38,8 @@ type Partition struct {
 	SizeBytes *int64 `json:"size_bytes"`
 	// Logs is parallel to Replicas.
 	Logs []ReplicaLog `json:"logs"`
+	// adding has the replicas that a reassignment adds, if they are known.
+	adding []int32
 }
 
 // ReplicaLog is the log of one replica. The pointers are as in Partition.
@@ -69,8 +71,8 @@ type ListedTopic struct {
 func (t Topic) Listed() ListedTopic {
 	s := ListedTopic{Name: t.Name, ID: t.ID, Partitions: len(t.Partitions)}
 	for _, p := range t.Partitions {
-		s.Replicas = max(s.Replicas, len(p.Replicas)) // partitions can differ during a reassignment
-		if len(p.ISR) < len(p.Replicas) {
+		s.Replicas = max(s.Replicas, len(p.Replicas)-len(p.adding)) // partitions can differ
+		if state := (fsm.Partition{Replicas: p.Replicas, ISR: p.ISR, Adding: p.adding}); state.UnderReplicated() {
 			s.UnderReplicated++
 		}
 		if p.Leader < 0 {
@@ -122,7 +124,7 @@ func TopicOf(img *fsm.Image, t *fsm.Topic, numbers ...int32) Topic {
 			b, ok := img.Broker(id)
 			return ok && !b.Fenced && b.Online(p.DirectoryOf(id))
 		})
-		d.add(Partition{Partition: n, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: offline})
+		d.add(Partition{Partition: n, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: offline, adding: p.Adding})
 	}
 	if len(numbers) == 0 {
 		for n, p := range t.Partitions() {
@@ -197,6 +199,7 @@ func (c *Cluster) Topics(ctx context.Context) (r Result[[]ListedTopic], err erro
 		return admin.ReadCurrent(ctx, func() error {
 			topics, err := admin.topics(ctx)
 			admin.addSizes(ctx, topics)
+			admin.addAdding(ctx, topics)
 			for _, t := range topics {
 				r.Value = append(r.Value, t.Listed())
 			}
@@ -204,6 +207,39 @@ func (c *Cluster) Topics(ctx context.Context) (r Result[[]ListedTopic], err erro
 		})
 	})
 	return r, err
+}
+
+// addAdding fills in the adding replicas, which Metadata does not show. If they cannot be read, they count as out of sync.
+func (a *Admin) addAdding(ctx context.Context, topics []Topic) {
+	if !slices.ContainsFunc(topics, func(t Topic) bool { return t.Listed().UnderReplicated > 0 }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.timeout/3)
+	defer cancel()
+	adding, err := a.addingReplicas(ctx)
+	if err != nil {
+		a.leaveOut("reassignments", err)
+	}
+	for _, t := range topics {
+		for i, p := range t.Partitions {
+			t.Partitions[i].adding = adding[PartitionID{t.Name, p.Partition}]
+		}
+	}
+}
+
+// addingReplicas returns the replicas that the running reassignments add.
+func (a *Admin) addingReplicas(ctx context.Context) (map[PartitionID][]int32, error) {
+	moves, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, a.Kafka)
+	if err != nil {
+		return nil, err
+	}
+	adding := map[PartitionID][]int32{}
+	for _, t := range moves.Topics {
+		for _, p := range t.Partitions {
+			adding[PartitionID{t.Topic, p.Partition}] = p.AddingReplicas
+		}
+	}
+	return adding, kerr.ErrorForCode(moves.ErrorCode)
 }
 
 // DescribeTopics returns one element for each name. It needs Describe on the topics, and warns about what needs more.

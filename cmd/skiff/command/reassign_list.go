@@ -1,8 +1,8 @@
 package command
 
 import (
-	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -38,15 +38,16 @@ func (f *finder) reassignList() *cobra.Command {
 
 func movesTable(moves []inspect.Move) output.Rows {
 	table := output.Rows{
-		Head: []string{"topic", "partition", "leader", "replicas", "isr", "adding", "removing", "copied", "of", "waits for"},
-		Wide: []string{"leader", "replicas", "isr"}, Below: []string{"waits for"},
+		Head: []string{"topic", "partition", "leader", "replicas", "isr", "adding", "removing", "copied", "of", "time left", "reason", "waits for"},
+		Wide: []string{"leader", "replicas", "isr"}, Below: []string{"reason", "waits for"},
 	}
 	for _, m := range moves {
-		copied, total := "", ""
-		if m.TotalBytes != nil && *m.TotalBytes > 0 {
-			copied, total = fmt.Sprintf("%d%%", *m.CopiedBytes*100 / *m.TotalBytes), human.Bytes(*m.TotalBytes)
+		copied, total := m.Progress()
+		left := ""
+		if m.SecondsLeft != nil {
+			left = human.Duration(time.Duration(*m.SecondsLeft) * time.Second)
 		}
-		table.Add(m.Topic, m.Partition, m.Leader, ids(m.Replicas), ids(m.ISR), ids(m.Adding), ids(m.Removing), copied, total, strings.Join(m.Waits, "; "))
+		table.Add(m.Topic, m.Partition, m.Leader, ids(m.Replicas), ids(m.ISR), ids(m.Adding), ids(m.Removing), copied, total, left, m.Reason, strings.Join(m.Waits, "; "))
 	}
 	return table
 }
