@@ -56,6 +56,7 @@ var sampleColumns = map[string]string{
 	"10.244.113.27":                                                            "host",
 	"SCRAM-SHA-512":                                                            "mechanism",
 	"eu-west-1a":                                                               "rack",
+	"23h59m59s":                                                                "time left",
 	"127.0.0.1:29093":                                                          "ready:address, admin",
 	"101,102,103":                                                              "voters, healthy, prepared nodes",
 	"11,12,13":                                                                 "from, to, topic_describe:replicas, quorum_awaiting:replicas, isr, reassign_plan:copied",
