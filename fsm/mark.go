@@ -54,9 +54,11 @@ func (k MarkKey) String() string {
 		return fmt.Sprintf("directory %s of broker %d cannot register again", k.ID, k.Broker)
 	case MarkDead:
 		return fmt.Sprintf("broker %d counts as dead", k.Broker)
-	default:
+	case MarkMoved:
 		return fmt.Sprintf("partition %d of topic %s was moved", k.Partition, k.ID)
+	case metadatav1.MarkKind_MARK_KIND_UNSPECIFIED:
 	}
+	return fmt.Sprintf("mark of the unknown kind %d", k.Kind)
 }
 
 // Record converts the mark to a metadata record.

@@ -30,16 +30,14 @@ func (l *leveler) less(a, b *plannedBroker) bool {
 	return x < y || x == y && l.weights != nil && l.weights[a.index] < l.weights[b.index]
 }
 
-// run shifts load from the fullest broker to the emptiest that can take some, and reports whether it shifted any.
+// run shifts load from the fullest broker to the emptiest that can take some.
 //
 // It compares pairs and needs no average, which racks and disks of unequal size may put out of reach. It ends because
 // each shift lowers the sum of the squared loads.
-func (l *leveler) run() bool {
-	shifted := false
-	for l.sweep() { // a shift may have opened the way for a pair that failed before
-		shifted = true
+func (l *leveler) run() {
+	for shifted := true; shifted; { // a shift may have opened the way for a pair that failed before
+		shifted = l.sweep()
 	}
-	return shifted
 }
 
 // sweep shifts load until each pair is even or has failed once.
