@@ -267,7 +267,7 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 
 // uncleanReason returns the reason for an unclean election of the partition, or nil if none is allowed now.
 func (e *Env) uncleanReason(img *fsm.Image, l *liveLogs) *metadatav1.Reason {
-	if e.automatic(img, l.id.Topic) == electUnclean {
+	if e.automatic(img, l.id.Topic) == electUnclean && !l.onlyAddedByBalancer(img) {
 		return reason("unclean_election_enabled", "no in-sync replica is available and unclean.leader.election.enable is true; %s", l)
 	}
 	if left, ok := e.recoveryIn(img, l); !ok || left > 0 {
@@ -278,6 +278,24 @@ func (e *Env) uncleanReason(img *fsm.Image, l *liveLogs) *metadatav1.Reason {
 			"replicas may have lost unflushed records; %s", missing, l)
 	}
 	return reason("unclean_recovery", "all in-sync replicas restarted and may have lost unflushed records; %s", l)
+}
+
+// addedByBalancer reports whether a move of the balancer adds a broker's replica. unclean.leader.election.enable does not
+// elect such a replica while no other is live. It may be empty, and without the move the partition would wait too.
+func addedByBalancer(img *fsm.Image, id fsm.PartitionID, p *fsm.Partition, broker int32) bool {
+	if img == nil || !slices.Contains(p.Adding, broker) {
+		return false
+	}
+	mark, ok := img.Mark(movedKey(id))
+	return ok && !mark.ByOperator
+}
+
+// onlyAddedByBalancer reports whether the balancer has added all live replicas.
+func (l *liveLogs) onlyAddedByBalancer(img *fsm.Image) bool {
+	return allOf(l.p.Replicas, func(id int32) bool {
+		live := l.hasReported(id) || slices.Contains(l.unreported, id) || slices.Contains(l.unreadable, id)
+		return !live || addedByBalancer(img, l.id, &l.p, id)
+	})
 }
 
 // IsUncleanElection reports whether a change gives the partition a leader that may lack acknowledged records.

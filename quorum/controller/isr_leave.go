@@ -76,7 +76,7 @@ func recallsConsumers(img *fsm.Image, topic fsm.UUID, isr, gone []int32) bool {
 //
 // A broker can have hundreds of thousands of partitions, and those that it led are offline until this finishes. Most
 // share their replicas, ISR and leader with many others. The change is therefore computed once for each distinct state,
-// and then copied. This works only while leaveISR does not depend on the partition's id.
+// and then copied. This works only while leaveISR does not depend on the partition's id, except during a reassignment.
 //
 // For example, six brokers allow 60 replica lists of length three that include a given broker. In a healthy cluster,
 // 100,000 partitions then need about 60 elections.

@@ -238,7 +238,8 @@ func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 		return c.longestLog, uncleanly
 	}
 	// With several live replicas, the partition stays leaderless until ElectLongestLogs has their reports.
-	if live := slices.DeleteFunc(slices.Clone(c.replicas), func(id int32) bool { return !c.mayLead(id) }); len(live) == 1 {
+	if live := slices.DeleteFunc(slices.Clone(c.replicas), func(id int32) bool { return !c.mayLead(id) }); len(live) == 1 &&
+		!addedByBalancer(c.img, c.id, &c.was, live[0]) {
 		return live[0], uncleanly
 	}
 	return noLeader, notElected
