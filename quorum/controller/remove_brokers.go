@@ -12,10 +12,14 @@ import (
 // RemoveBrokers starts the removal of brokers: it marks and drains them. The balancer then moves their replicas in every
 // balance.mode, and finishRemovals unregisters them. The plan comes from [PrepareBalance] with the same brokers.
 //
-// The request is refused if the plan cannot empty the brokers. Repeating it is never refused.
+// The request is refused if the plan cannot empty the brokers. Only a restore makes it refuse a repetition.
 func (p *BalancePlan) RemoveBrokers(img *fsm.Image, env *Env, req *controllerv1.RemoveBrokersRequest) Decision[*controllerv1.RemoveBrokersResponse] {
 	if refused := checkRemoval(img, req); refused != nil {
 		return Decision[*controllerv1.RemoveBrokersResponse]{Refused: refused}
+	}
+	if n := img.NumAwaiting(); n > 0 {
+		return refuse[*controllerv1.RemoveBrokersResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
+			"the restore has not found the longest log of %s, and any broker may have it; see `skiff quorum awaiting`", counted(n, "partition"))
 	}
 	reply := &controllerv1.RemoveBrokersResponse{Plan: p.describe(p.proposal.Moves)}
 	var begun []int32
@@ -115,6 +119,9 @@ func CancelRemovals(img *fsm.Image, env *Env, req *controllerv1.RemoveBrokersReq
 //
 // A certificate is denied one session later. Otherwise the broker could not connect to receive that refusal.
 func (e *Env) finishRemovals(s *survey) (batches []*metadatav1.Batch, unregistered []int32) {
+	if s.img.NumAwaiting() > 0 { // a broker without replicas may have the longest log as a stray
+		return nil, nil
+	}
 	for mark := range s.img.Marks(fsm.MarkRemoving) {
 		id, deny := mark.Broker, e.Certificates.Used && !mark.KeepCertificate
 		b, registered := s.img.Broker(id)
