@@ -148,7 +148,8 @@ func messageOfCase(name string) string { return strings.Replace(name, "Ids", "ID
 
 // Each record kind must be handled by the fold, the delta and the snapshot, or be listed as an exception.
 func TestEveryKindIsFolded(t *testing.T) {
-	folded := sorted(switches(t, "../fsm/fold.go")["record"])
+	cases := switches(t, "../fsm/fold.go")
+	folded := sorted(slices.Concat(cases["record"], cases["securityRecord"]))
 	inSnapshot := sorted(switches(t, "../fsm/snapshot_object.go")["objectFromRecord"])
 	deltas := deltaKinds(t)
 	for number, kind := range kinds() {
