@@ -26,6 +26,9 @@ var scramMechanisms = map[string]fsm.ScramMechanism{sasl.ScramSHA256: fsm.ScramS
 // jaasOption matches the JVM option that names a JAAS file.
 var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config=+["']?(?:file:)?([^\s"']+)["']?`)
 
+// systemProperty matches what Java replaces in the values of a JAAS file.
+var systemProperty = regexp.MustCompile(`\$\{[^}]+\}`)
+
 // jaasFile returns the JAAS file that a variable with JVM options names, or "".
 func jaasFile(environ []string) string {
 	for _, name := range []string{"_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS", "KAFKA_JMX_OPTS", "JAVA_TOOL_OPTIONS"} {
@@ -192,6 +195,12 @@ func (c *credentials) fillFromFile(login sasl.JAAS, listener string) error {
 	for _, module := range slices.Backward(modules) {
 		if module.Module == login.Module {
 			maps.Copy(login.Options, module.Options)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(login.Options)) {
+		if systemProperty.MatchString(login.Options[name]) { // the text itself would become the password
+			return exit.Usage("write the value itself, or use sasl.jaas.config with a config provider",
+				"configuration: JAAS file %s: %s refers to a Java system property, which Skiff does not replace", c.path, name)
 		}
 	}
 	return nil
