@@ -281,7 +281,7 @@ func (l *layers) validate(v *Values) error {
 }
 
 // providerReference matches a placeholder for Kafka's config.providers, such as ${file:/run/secrets:password}.
-var providerReference = regexp.MustCompile(`\$\{\w+:[^}]*\}`)
+var providerReference = regexp.MustCompile(`\$\{[\w.-]+:[^}]*\}`)
 
 // placeholderFix says what to write instead of a providerReference.
 func placeholderFix(k Key) string {
