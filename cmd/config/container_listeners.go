@@ -128,6 +128,9 @@ func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
 		return onAllInterfaces(advertised), nil
 	}
 	// An added plaintext listener would bypass the protection of the other one.
+	if len(advertised) == 1 && advertised[0].Name == "INTERNAL" && !slices.Contains([]string{"INTERNAL", "PLAINTEXT"}, l.protocol("INTERNAL")) && l.protocol("PLAINTEXT") == "PLAINTEXT" {
+		return onAllInterfaces(advertised), nil
+	}
 	if protocols, err := parseProtocols(l.value("listener.security.protocol.map")); err == nil && protocols["INTERNAL"] == "" && cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT") != "PLAINTEXT" {
 		return nil, l.invalid("listener.security.protocol.map", "the default listener INTERNAL would have no protection", "set listeners, or add INTERNAL to the map")
 	}
