@@ -139,11 +139,8 @@ func (o *operator) manageBrokers() {
 	o.start("b3")
 	o.awaitBroker(3, listedBroker.healthy)
 
-	o.open("Remove a broker")
-	o.runThrough("broker list")
-	o.awaitBroker(3, func(b listedBroker) bool { return b.Replicas == 0 })
-	o.signal("b3", syscall.SIGTERM)
-	o.runRest()
+	o.follow("Remove a broker")
+	o.awaitRefusal("b3")
 	o.follow("Free disk space")
 	o.t.Log(load.End(o.t, seeds))
 }
