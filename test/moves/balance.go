@@ -23,8 +23,8 @@ type Move struct {
 // Added returns the brokers that receive a replica. It is empty if only the preferred leader changes.
 func (m Move) Added() []int32 { return without(m.To, m.From) }
 
-// MovesBetween returns the moves that lead from one image to the next.
-func MovesBetween(before, after *fsm.Image) []Move {
+// Between returns the moves that lead from one image to the next.
+func Between(before, after *fsm.Image) []Move {
 	var moves []Move
 	for topic := range after.Topics() {
 		for n, p := range topic.Partitions() {

@@ -76,7 +76,7 @@ func (o *observer) moves() []Move {
 	defer o.mu.Unlock()
 	var all []Move
 	for i := 1; i < len(o.images); i++ {
-		all = append(all, MovesBetween(o.images[i-1], o.images[i])...)
+		all = append(all, Between(o.images[i-1], o.images[i])...)
 	}
 	return all
 }
