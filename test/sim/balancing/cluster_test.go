@@ -153,7 +153,7 @@ func (c *cluster) commit(e active.Propose) []active.Event {
 	before := c.img
 	res := fsm.Apply(before, fsm.Entry{Envelope: env, ControllerEpoch: before.EpochBase() + int64(c.term)})
 	if res.Outcome != fsm.Applied {
-		c.failIf(fmt.Errorf("an entry was not applied: %v %w", res.Mismatch, res.Err))
+		c.failIf(fmt.Errorf("an entry was not applied: %w, %w", res.Mismatch, res.Err))
 		return nil
 	}
 	c.img = res.Image
