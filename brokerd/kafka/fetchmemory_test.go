@@ -116,15 +116,16 @@ func TestFetchesThatWaitForTheirQuotaDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts, _ := newServerWithLogs(t)
 		ts.setQuota(t, eachClientID, fsm.ConsumerByteRate, 70_000)
-		// fetch gets one batch of 1 MB. A client's second fetch waits for its quota.
-		fetch := func(client byte) time.Duration {
+		// fetch asks for one batch of 1 MB, and reports whether it came. A client's second fetch waits for its quota.
+		fetch := func(client byte) bool {
 			conn := wire.NewConn(ts.pipeFrom(client), wire.Options{ClientID: string(rune('A' + client)), Timeout: time.Minute})
 			defer func() { _ = conn.Close() }()
-			begun := time.Now()
-			if _, err := conn.Request(t.Context(), greedyFetch(0)); err != nil {
+			resp, err := conn.Request(t.Context(), greedyFetch(0))
+			if err != nil {
 				t.Error(err)
+				return false
 			}
-			return time.Since(begun)
+			return recordBytes(resp.(*kmsg.FetchResponse)) > 0
 		}
 		for client := range byte(20) {
 			fetch(client)
@@ -135,8 +136,12 @@ func TestFetchesThatWaitForTheirQuotaDoNotBlockOthers(t *testing.T) {
 			throttled.Go(func() { fetch(client) })
 		}
 		time.Sleep(2 * time.Second)
-		if held := ts.consumerRecords.inUse(); held > testResponseBudget/2 {
-			t.Errorf("throttled fetches hold %d bytes although others had to wait for memory", held)
+		// The last throttled fetches may still hold records. They give them up within a second when another fetch waits.
+		begun := time.Now()
+		for !fetch(20) && !t.Failed() {
+			if took := time.Since(begun); took > time.Second {
+				t.Errorf("a client within its quota waited %v for memory that throttled fetches held", took)
+			}
 		}
 		throttled.Wait()
 	})
