@@ -2,6 +2,7 @@ package brokerdtest_test
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -83,7 +84,8 @@ func TestLagCountsMarkersButTheyHaveNoAge(t *testing.T) {
 			"lag first 0 t": 4, "lag first 1 t": 1, "lag_sum first t": 5, "current_offset first 1 t": 3, "members first": 0, "lag_unknown_partitions first t": 0,
 			"lag_sum done t": 2, "lag_seconds done t": 0, "lag beyond 0 t": -5, "lag_sum beyond t": 2, "lag partly 0 t": absent, "lag_sum partly t": 0,
 		})
-		if first, second := got["lag_seconds first t"], got["lag_seconds second t"]; second < 100 || second > 120 || first-second < 100 || first-second > 101 {
+		first, second := got["lag_seconds first t"], got["lag_seconds second t"]
+		if apartMs := math.Round(1000 * (first - second)); second < 100 || second > 120 || apartMs < 100_000 || apartMs > 101_000 {
 			t.Errorf("the oldest records are %v s and %v s old, want about 210 and 110", first, second)
 		}
 
