@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -17,9 +18,8 @@ func (p *BalancePlan) RemoveBrokers(img *fsm.Image, env *Env, req *controllerv1.
 	if refused := checkRemoval(img, req); refused != nil {
 		return Decision[*controllerv1.RemoveBrokersResponse]{Refused: refused}
 	}
-	if n := img.NumAwaiting(); n > 0 {
-		return refuse[*controllerv1.RemoveBrokersResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"the restore has not found the longest log of %s, and any broker may have it; see `skiff quorum awaiting`", counted(n, "partition"))
+	if refused := env.checkRestored(img, req.GetBrokerIds()); refused != nil {
+		return Decision[*controllerv1.RemoveBrokersResponse]{Refused: refused}
 	}
 	reply := &controllerv1.RemoveBrokersResponse{Plan: p.describe(p.proposal.Moves)}
 	var begun []int32
@@ -59,6 +59,36 @@ func checkRemoval(img *fsm.Image, req *controllerv1.RemoveBrokersRequest) *Refus
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the request names %d brokers; expected 1 to %d", n, MaxBrokersPerRemoval)
 	}
 	return requireLevel(img, fsm.Level3, "removing a broker")
+}
+
+// checkRestored refuses to remove brokers while a restore may still need their strays. Operators and the Helm chart
+// delete the disks of a removed broker. The brokers that are already being removed count as named in ids.
+func (e *Env) checkRestored(img *fsm.Image, ids []int32) *Refusal {
+	if n := img.NumAwaiting(); n > 0 {
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
+			"the restore has not found the longest log of %s, and any broker may have it; see `skiff quorum awaiting`", counted(n, "partition"))
+	}
+	if len(img.Lineage().Ancestors) == 0 { // without a restore, every missing topic was deleted on purpose
+		return nil
+	}
+	leaves := func(r strayReplica) bool { return img.Removing(r.broker) || slices.Contains(ids, r.broker) }
+	for _, t := range e.strays(img, nil) {
+		kept := map[int32]*replicaLog{} // the longest log of each partition on the brokers that stay
+		for _, r := range t.replicas {
+			if best := kept[r.held.id.Partition]; !leaves(r) && !r.held.unreadable && (best == nil || r.held.compare(best) > 0) {
+				kept[r.held.id.Partition] = &r.held
+			}
+		}
+		for _, r := range t.replicas {
+			if best := kept[r.held.id.Partition]; leaves(r) && r.held.end > r.held.start && (best == nil || r.held.compare(best) > 0) {
+				return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
+					"broker %d has records of %s-%d that no remaining broker has, and the restored metadata lacks that partition; "+
+						"run `skiff topic undelete --id %s`, or wait until the stray expires (log.stray.retention.ms)",
+					r.broker, cmp.Or(t.name, t.id.String()), r.held.id.Partition, t.id)
+			}
+		}
+	}
+	return nil
 }
 
 // MaxBrokersPerRemoval bounds the brokers of one request (I20).
@@ -119,14 +149,14 @@ func CancelRemovals(img *fsm.Image, env *Env, req *controllerv1.RemoveBrokersReq
 //
 // A certificate is denied one session later. Otherwise the broker could not connect to receive that refusal.
 func (e *Env) finishRemovals(s *survey) (batches []*metadatav1.Batch, unregistered []int32) {
-	if s.img.NumAwaiting() > 0 { // a broker without replicas may have the longest log as a stray
-		return nil, nil
-	}
 	for mark := range s.img.Marks(fsm.MarkRemoving) {
 		id, deny := mark.Broker, e.Certificates.Used && !mark.KeepCertificate
 		b, registered := s.img.Broker(id)
 		if s.img.NumReplicasOf(id) > 0 || deny && !registered && s.unchangedFor(id) < e.Liveness.SessionTimeout() {
 			continue
+		}
+		if e.checkRestored(s.img, nil) != nil {
+			break
 		}
 		var records []*metadatav1.Record
 		if registered {
