@@ -71,9 +71,10 @@ func (c *cluster) list() []Node {
 // announce writes the ready file and prints the table.
 func (c *cluster) announce() error {
 	nodes := c.list()
+	brokers := slices.DeleteFunc(ofRole(c.state.Nodes, Broker), func(s Spec) bool { return c.isRemoved(c.byName[s.Name]) })
 	if c.options.ReadyFile != "" {
 		ready := Ready{
-			BootstrapServers: addresses(ofRole(c.state.Nodes, Broker)), Controllers: addresses(ofRole(c.state.Nodes, Quorum)),
+			BootstrapServers: addresses(brokers), Controllers: addresses(ofRole(c.state.Nodes, Quorum)),
 			TLSServers: c.state.TLSAddresses(), Console: c.console, Data: c.where.dir, PID: os.Getpid(), Nodes: nodes,
 		}
 		data, err := json.MarshalIndent(ready, "", "  ")
@@ -87,7 +88,7 @@ func (c *cluster) announce() error {
 	if err := output.Print(c.options.Stdout, output.Table, nil, Table(nodes)); err != nil {
 		return err
 	}
-	if brokers := ofRole(c.state.Nodes, Broker); len(brokers) > 0 {
+	if len(brokers) > 0 {
 		if c.state.Secure {
 			Secrets(c.where.dir).printUsage(c.options.Stdout, brokers[0])
 		}

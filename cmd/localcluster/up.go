@@ -300,7 +300,7 @@ func (c *cluster) firstDown(ctx context.Context) error {
 func (c *cluster) down() error {
 	for _, n := range c.nodes {
 		v := n.view.Load()
-		if v.State != Failed && v.State != Refused || c.removed[n] {
+		if v.State != Failed && v.State != Refused || c.isRemoved(n) {
 			continue
 		}
 		code := exit.CodeFailed
@@ -342,11 +342,12 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 	for {
 		err := c.down()
 		if c.findRemoved(ctx) { // after down: a removed node exits only when there is an active controller
-			waiting, err = slices.DeleteFunc(slices.Clone(waiting), func(n *node) bool { return c.removed[n] }), c.down()
+			err = c.down()
 		}
 		if err != nil {
 			return err
 		}
+		waiting = slices.DeleteFunc(slices.Clone(waiting), c.isRemoved)
 		if waiting, reason = unready(ctx, waiting, reason, check); len(waiting) == 0 {
 			return nil
 		}
@@ -355,6 +356,11 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 			return exit.Failed(fix, "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
 		}
 	}
+}
+
+// isRemoved reports whether a node has left the cluster for good. A broker finds that out when it registers, and exits.
+func (c *cluster) isRemoved(n *node) bool {
+	return c.removed[n] || strings.Contains(n.view.Load().ExitCause, "was removed with `skiff broker remove`")
 }
 
 // findRemoved asks the active controller which quorum nodes were removed, for example by `skiff quorum remove`. They never

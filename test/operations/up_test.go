@@ -37,3 +37,22 @@ func TestLocalClusterStartsWithoutARemovedNode(t *testing.T) {
 	skiff(strings.Fields(add)[1:]...)
 	c.AwaitReady("c1")
 }
+
+func TestLocalClusterStartsWithoutARemovedBroker(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2})
+	if out, err := c.Skiff("broker", "remove", "1"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	c.CrashAll()
+
+	c.Start()
+	if out, err := c.Skiff("topic", "create", "orders", "--replication-factor", "1"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for _, command := range []string{"node restart b1", "explain broker 1"} {
+		if out, err := c.Skiff(strings.Fields(command)...); err == nil || !strings.Contains(out+err.Error(), "empty log directories") {
+			t.Errorf("skiff %s does not say how to add the broker again: %v\n%s", command, err, out)
+		}
+	}
+}

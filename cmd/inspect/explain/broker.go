@@ -24,6 +24,13 @@ func Broker(f Facts, id int32) Explanation {
 	b, ok := f.Image.Broker(id)
 	if !ok {
 		e.State = "not registered"
+		for mark := range f.Image.Marks(fsm.MarkRemoved) {
+			if mark.Broker == id {
+				e.because("an operator removed it, so its log directories cannot register again")
+				e.needs("to add it again, start brokerd with node.id=%d and empty log directories", id)
+				return e
+			}
+		}
 		e.because("no broker has registered with this id, or it was unregistered")
 		e.needs("start brokerd with node.id=%d", id)
 		return e

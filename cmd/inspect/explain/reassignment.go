@@ -17,7 +17,7 @@ func Waits(f Facts, p fsm.Partition) []string {
 		return waits
 	}
 	if p.Leader == noLeader {
-		waits = append(waits, fmt.Sprintf("a leader to copy from: one of %v must come back", p.ISR))
+		waits = append(waits, "a leader to copy from")
 	}
 	for _, id := range awaited(p) {
 		if why := whyUnavailable(f, id); why != "" {

@@ -68,7 +68,7 @@ func (f *nodeFlags) verb(verb, short string) *cobra.Command {
 				err = errors.Join(output.Print(cmd.OutOrStdout(), f.format, nodes, localcluster.Table(nodes)), err)
 			}
 			if err == nil && verb == localcluster.Restart && f.wait > 0 {
-				return f.awaitRestarted(cmd, nodes)
+				return f.awaitRestarted(cmd, client, nodes)
 			}
 			return err
 		},

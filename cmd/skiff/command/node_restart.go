@@ -11,11 +11,16 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/exit"
 )
+
+// errExited is returned when a restarted node has ended with an error that another restart cannot repair.
+var errExited = errors.New("exited and stays down")
 
 // awaitRestarted waits until the brokers among the nodes are back in all their ISRs, so that it is safe to restart the
 // next one. A timeout is only a warning: the restart has succeeded, and the cause may be another node that is down.
-func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, nodes []localcluster.Node) error {
+// A broker that exits and stays down is an error.
+func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, up *localcluster.Client, nodes []localcluster.Node) error {
 	cluster, err := localcluster.ReadState(f.data)
 	if err != nil {
 		return err
@@ -28,7 +33,11 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, nodes []localcluster.Node
 		if !restarted || spec.Role != localcluster.Broker {
 			continue
 		}
-		if err := target.awaitInSync(ctx, spec); err != nil {
+		err := target.awaitInSync(ctx, spec, up)
+		if errors.Is(err, errExited) {
+			return exit.Failed("repair the cause, and restart it again", "%w", err)
+		}
+		if err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s is not in sync after %s: %v; see `skiff explain broker %d`\n", spec.Name, f.wait, err, spec.ID)
 		}
 	}
@@ -36,7 +45,7 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, nodes []localcluster.Node
 }
 
 // awaitInSync polls until checkInSync succeeds. On a timeout it returns the last reason that it found.
-func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec) error {
+func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec, up *localcluster.Client) error {
 	ticker := time.NewTicker(nodePoll)
 	defer ticker.Stop()
 	reason := f.checkInSync(ctx, spec)
@@ -46,7 +55,16 @@ func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec) error 
 			return reason
 		case <-ticker.C:
 		}
-		if err := f.checkInSync(ctx, spec); ctx.Err() == nil {
+		nodes, err := up.List(ctx)
+		for _, n := range nodes {
+			if n.Name == spec.Name && n.ExitCause != "" {
+				return fmt.Errorf("%s %w: %s", n.Name, errExited, n.ExitCause)
+			}
+		}
+		if err == nil {
+			err = f.checkInSync(ctx, spec)
+		}
+		if ctx.Err() == nil {
 			reason = err
 		}
 	}

@@ -21,7 +21,8 @@ func upCommand() *cobra.Command {
 		Use:   "up",
 		Short: "Run a local cluster for development and testing",
 		Long: `Run quorum nodes (c1, c2, ...) and brokers (b1, b2, ...) as child processes until Ctrl-C or SIGTERM.
-If the data directory already contains a cluster, that cluster is started again.
+If the data directory already contains a cluster, that cluster is started again. A higher --brokers
+then adds brokers to it.
 
 Brokers listen on ports 9092, 9192, 9292, ..., and quorum nodes on 9093, 9193, 9293, ... Use --port
 to shift all ports.
