@@ -16,6 +16,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm/access"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 // varying matches the output that differs between runs.
@@ -122,6 +124,26 @@ func TestScriptsWaitForBrokersThatAreStarting(t *testing.T) {
 			if out := <-results; strings.Contains(out, "exit") {
 				t.Error(out)
 			}
+		}
+	})
+}
+
+// Health checks use --under-replicated-partitions, and must not fail whenever the balancer works.
+func TestAMovingPartitionIsNotUnderReplicated(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, s shell, c *brokerdtest.Cluster) {
+		s.run("kafka-topics @b --create --topic t --replica-assignment 1:2,1:3", "")
+		c.Crash(c.Broker(3))
+		c.AwaitISR("t", 1, 1)
+		moves := []*controllerv1.Reassignment{{Topic: "t", Replicas: &metadatav1.BrokerIDs{Ids: []int32{3, 1}}}}
+		if _, err := c.Controller().AlterReassignments(t.Context(), &controllerv1.AlterReassignmentsRequest{Partitions: moves}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if out := s.run("kafka-topics @b --describe", ""); !strings.Contains(out, "ReplicationFactor: 2") || !strings.Contains(out, "Replicas: 3,1,2") {
+			t.Errorf("want two replicas and a running move:\n%s", out)
+		}
+		if out := s.run("kafka-topics @b --describe --under-replicated-partitions", ""); strings.Contains(out, "Partition: 0") || !strings.Contains(out, "Partition: 1") {
+			t.Errorf("want only partition 1:\n%s", out)
 		}
 	})
 }

@@ -25,11 +25,17 @@ import (
 const lateBrokersWait = 15 * time.Second
 
 // partitionFilters are the options of --describe that select partitions.
-var partitionFilters = map[string]func(p kadm.PartitionDetail, minISR int) bool{
-	"under-replicated-partitions": func(p kadm.PartitionDetail, _ int) bool { return len(p.ISR) < len(p.Replicas) },
-	"unavailable-partitions":      func(p kadm.PartitionDetail, _ int) bool { return p.Leader < 0 },
-	"under-min-isr-partitions":    func(p kadm.PartitionDetail, minISR int) bool { return p.Leader < 0 || len(p.ISR) < minISR },
-	"at-min-isr-partitions":       func(p kadm.PartitionDetail, minISR int) bool { return len(p.ISR) == minISR },
+var partitionFilters = map[string]func(p partitionState) bool{
+	"under-replicated-partitions": func(p partitionState) bool { return len(p.ISR) < p.factor },
+	"unavailable-partitions":      func(p partitionState) bool { return p.Leader < 0 },
+	"under-min-isr-partitions":    func(p partitionState) bool { return p.Leader < 0 || len(p.ISR) < p.minISR },
+	"at-min-isr-partitions":       func(p partitionState) bool { return len(p.ISR) == p.minISR },
+}
+
+// partitionState is a partition with its limits. As in Kafka, the replication factor leaves out replicas that a move adds.
+type partitionState struct {
+	kadm.PartitionDetail
+	factor, minISR int
 }
 
 // topicsCall is a run of kafka-topics.
@@ -185,6 +191,16 @@ func (t *topicsCall) describe(ctx context.Context, admin *inspect.Admin, topics 
 	if err != nil {
 		return err
 	}
+	moves, err := admin.ListPartitionReassignments(ctx, topics.TopicsSet())
+	if err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) { // describing a topic needs no right on the cluster
+		return err
+	}
+	factor := func(p kadm.PartitionDetail) int {
+		if move, ok := moves[p.Topic][p.Partition]; ok {
+			return len(move.Replicas) - len(move.AddingReplicas)
+		}
+		return len(p.Replicas)
+	}
 	slices.SortFunc(described, func(a, b kadm.ResourceConfig) int { return cmp.Compare(a.Name, b.Name) })
 	filters := slices.DeleteFunc(sortedKeys(partitionFilters), func(name string) bool { return !t.flags.Changed(name) })
 	for _, d := range described {
@@ -202,10 +218,11 @@ func (t *topicsCall) describe(ctx context.Context, admin *inspect.Admin, topics 
 		}
 		if len(filters) == 0 && (!t.withOverrides || len(overrides) > 0) {
 			t.printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n", d.Name,
-				base64.RawURLEncoding.EncodeToString(topic.ID[:]), len(topic.Partitions), len(topic.Partitions[0].Replicas), strings.Join(overrides, ","))
+				base64.RawURLEncoding.EncodeToString(topic.ID[:]), len(topic.Partitions), factor(topic.Partitions[0]), strings.Join(overrides, ","))
 		}
 		for _, p := range topic.Partitions.Sorted() {
-			if len(filters) == 0 && !t.withOverrides || slices.ContainsFunc(filters, func(name string) bool { return partitionFilters[name](p, minISR) }) {
+			state := partitionState{p, factor(p), minISR}
+			if len(filters) == 0 && !t.withOverrides || slices.ContainsFunc(filters, func(name string) bool { return partitionFilters[name](state) }) {
 				t.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s\tElr: N/A\tLastKnownElr: N/A\n", d.Name, p.Partition,
 					strings.Replace(brokerList(p.Leader), "-1", "none", 1), brokerList(p.Replicas...), brokerList(p.ISR...))
 			}
