@@ -30,8 +30,8 @@ func (r *Release) Prepare(ctx context.Context, now time.Time) error {
 	if err := r.writeSecrets(ctx, now); err != nil {
 		return err
 	}
-	var claims struct{ Items []object[string] }
-	if err := r.API.get(ctx, r.API.path("persistentvolumeclaims", "")+"?labelSelector=app.kubernetes.io/name=skiff", &claims); err != nil {
+	var claims struct{ Items []object[string] } // selected by name, because a claim that was made by hand has no labels
+	if err := r.API.get(ctx, r.API.path("persistentvolumeclaims", ""), &claims); err != nil {
 		return err
 	}
 	brokers, voters := r.surplus(claims.Items, "broker", firstBroker+r.Brokers), r.surplus(claims.Items, "quorum", firstVoter+r.Voters)

@@ -75,7 +75,7 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	switch stored := w.objects[key]; {
 	case r.Header.Get("Authorization") != "Bearer secret":
 		out.WriteHeader(http.StatusUnauthorized)
-	case key == "persistentvolumeclaims":
+	case key == "persistentvolumeclaims" && r.URL.RawQuery == "": // the claims have no labels
 		var items []*object[string]
 		for _, name := range slices.Sorted(maps.Keys(w.objects)) {
 			if strings.HasPrefix(name, key) {
