@@ -30,7 +30,7 @@ func (p *planner) force(s replicaStep) bool {
 	s = p.destination(s, level, nil)
 	switch {
 	case s.part.offline:
-		p.note(ProblemOffline, s, "has no leader to copy from; see `skiff explain`")
+		p.note(ProblemOffline, s, "has no leader to copy from; `skiff doctor` names the broker that it needs")
 	case !slices.ContainsFunc(p.open, func(b *plannedBroker) bool { return !s.part.isOn(b) }):
 		p.note(ProblemTooFewBrokers, s, "needs another broker, but only %s can receive replicas; start more brokers", counted(len(p.open), "broker"))
 	case s.to == nil:

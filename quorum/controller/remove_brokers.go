@@ -104,10 +104,25 @@ func (p *BalancePlan) checkPossible(img *fsm.Image, env *Env, begun []int32) *Re
 	}
 	for _, problem := range p.proposal.Problems {
 		if problem.Code != ProblemDiskFull && slices.Contains(p.removing, problem.Broker) {
-			return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "broker %d cannot be emptied: %s", problem.Broker, problemText(problem))
+			return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "broker %d cannot be emptied: %s%s",
+				problem.Broker, problemText(problem), ifLost(img, problem))
 		}
 	}
 	return nil
+}
+
+// ifLost says how to remove a broker that is down and will not return, although the plan has a problem.
+func ifLost(img *fsm.Image, problem Problem) string {
+	b, registered := img.Broker(problem.Broker)
+	switch {
+	case registered && !b.Fenced:
+		return ""
+	case problem.Code == ProblemRacks && registered:
+		return fmt.Sprintf(". If the rack is lost, run `skiff broker unregister %d` first", b.ID)
+	case problem.Code == ProblemOffline:
+		return fmt.Sprintf(". If its disk is lost, delete the topic, or give up the records as `skiff explain broker %d` says", problem.Broker)
+	}
+	return ""
 }
 
 // drainTogether drains brokers so that no leadership moves from one of them to another. It skips a broker that is held
