@@ -21,7 +21,10 @@ func (f *finder) reassignCancel() *cobra.Command {
 		Long: `Cancel running reassignments, and drop the replicas that they were adding.
 
 A cancel is refused if it would drop in-sync or eligible replicas and leave fewer than
-min.insync.replicas of them. Reassign the partition to its original replicas instead.`,
+min.insync.replicas of them. Reassign the partition to its original replicas instead.
+
+The balancer starts its own moves again. To stop them, first cancel the removal of a broker, or set
+balance.mode=suggest.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if all == (len(args) > 0) {
 				return exit.Usage("pass either partition names or --all", "missing or conflicting selection of partitions")
@@ -34,12 +37,17 @@ min.insync.replicas of them. Reassign the partition to its original replicas ins
 				}
 				moves = append(moves, &controllerv1.Reassignment{Topic: topic, PartitionId: partition})
 			}
+			img, err := f.publicImage(cmd)
 			if all {
-				img, err := f.publicImage(cmd)
 				if err != nil {
 					return err
 				}
 				moves = allMoving(img)
+			}
+			if err == nil { // named partitions can be cancelled without the right to read the metadata
+				for mark := range img.Marks(fsm.MarkRemoving) {
+					fmt.Fprintf(cmd.ErrOrStderr(), "warning: broker %[1]d is being removed, so its moves start again; to stop them, run `skiff broker remove --cancel %[1]d` first\n", mark.Broker)
+				}
 			}
 			return f.mutate(cmd, dryRun, f.cancelReassignments(cmd, moves))
 		},

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -36,5 +37,22 @@ func TestARefusedCancelPrintsTheWayBack(t *testing.T) {
 		apply(back)
 		c.Start(c.Broker(2))
 		c.AwaitISR("orders", 0, 1, 2)
+	})
+}
+
+func TestCancelWarnsThatARemovalMovesAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 2, nil)
+		topic := &controllerv1.CreatableTopic{Name: "orders", NumPartitions: 2, ReplicationFactor: 1}
+		if _, err := c.Controller().CreateTopics(t.Context(), &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second) // the brokers report the sizes
+		if _, err := c.Controller().RemoveBrokers(t.Context(), &controllerv1.RemoveBrokersRequest{BrokerIds: []int32{2}}); err != nil {
+			t.Fatal(err)
+		}
+		c.Crash(c.Broker(1)) // so the removal cannot end
+		expectExit(t, finderOf(c.Quorum).reassignCancel(), "--all", exit.CodeOK, "skiff broker remove --cancel 2")
 	})
 }
