@@ -21,9 +21,9 @@ const (
 //
 //	CheckBalance             in the event loop   watches the brokers, ends removals, decides whether a plan is due
 //	BalanceInput.Plan        outside it          runs the planner on an image and a copy of the usage
-//	BalancePlan.StartMoves   in the event loop   starts a few moves that are still valid, and drops the plan
+//	BalancePlan.StartMoves   in the event loop   starts a few moves that are still valid
 //
-// The zero value is the state at the start of a claim. Losing it restarts the timers and nothing else.
+// The zero value is the state at the start of a claim. Losing it restarts the timers and the search for a plan.
 type Balancer struct {
 	brokers map[int32]sighting
 	// lag is ongoing while the plans find a restarted broker outside an ISR. at is when a plan last confirmed or ended it.
@@ -37,6 +37,9 @@ type Balancer struct {
 	plannedAt time.Time
 	// latest is the outcome of the latest plan, or nil.
 	latest *balanceOutcome
+	// previous is the plan that the next one continues, if the brokers still have the roles in previousRoles.
+	previous      *Proposal
+	previousRoles string
 	// progressAt is when latest.progress last changed.
 	progressAt time.Time
 }

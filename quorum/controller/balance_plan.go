@@ -21,10 +21,17 @@ type BalanceInput struct {
 	static topicconfig.Static
 	// onlyRemovals limits the plan to the moves that empty the brokers in removing.
 	onlyRemovals bool
+	// previous is the plan to continue, or nil.
+	previous *Proposal
 }
 
 func (e *Env) balanceInput(s *survey) *BalanceInput {
-	return &BalanceInput{survey: s, usage: e.UsageReports.Snapshot(s.img), static: e.Defaults.Topics, onlyRemovals: len(s.removing) > 0 && !s.automatic()}
+	// If the other moves only wait for the brokers to settle, a removal is planned with them, or its replicas move twice.
+	in := &BalanceInput{survey: s, usage: e.UsageReports.Snapshot(s.img), static: e.Defaults.Topics, onlyRemovals: len(s.removing) > 0 && !s.soonAutomatic()}
+	if e.Balancer.previousRoles == s.roles() {
+		in.previous = e.Balancer.previous
+	}
+	return in
 }
 
 // PrepareBalance returns the input of a plan for a request. If it names brokers to remove, the plan empties those and
@@ -35,7 +42,7 @@ func PrepareBalance(img *fsm.Image, env *Env, remove []int32) Decision[*BalanceI
 		if _, known := in.brokers[id]; known && !slices.Contains(in.removing, id) {
 			in.removing = append(in.removing, id)
 		}
-		in.onlyRemovals = true
+		in.onlyRemovals, in.previous = true, nil
 	}
 	slices.Sort(in.removing)
 	return Decision[*BalanceInput]{Reply: in}
@@ -69,7 +76,10 @@ type hopelessMove struct {
 func (in *BalanceInput) Plan() (*BalancePlan, error) {
 	p := &BalancePlan{BalanceInput: in, proposal: &Proposal{}, incoming: map[int32]copies{}, laggard: -1, leaving: map[int32]int64{}}
 	usage := in.usage.Usage(in.img)
-	o := PlanOptions{Exclude: in.removing, ForcedOnly: in.onlyRemovals, ManualTopics: slices.Clone(in.ExcludedTopics), Settled: map[fsm.PartitionID]bool{}}
+	o := PlanOptions{
+		Exclude: in.removing, ForcedOnly: in.onlyRemovals, Previous: in.previous,
+		ManualTopics: slices.Clone(in.ExcludedTopics), Settled: map[fsm.PartitionID]bool{},
+	}
 	if !in.onlyRemovals {
 		o.Dead = in.dead
 	}

@@ -68,6 +68,12 @@ func (p *BalancePlan) StartMoves(img *fsm.Image, env *Env) Decision[int] {
 			b.progressAt = s.now
 		}
 		b.latest = outcome
+		switch { // a plan during a restart starts nothing, so the one before it remains
+		case p.Mode != topicconfig.BalanceAuto && len(p.removing) == 0:
+			b.previous = nil
+		case p.halted == "" && p.soonAutomatic() || len(st.started) > 0:
+			b.previous, b.previousRoles = p.proposal, p.roles()
+		}
 	}}
 }
 

@@ -120,7 +120,21 @@ func (s *survey) whyHalted(down, withoutUsage []int32) string {
 
 // automatic reports whether the balancer may start moves that no removal needs.
 func (s *survey) automatic() bool {
-	return s.Mode == topicconfig.BalanceAuto && s.halted == "" && s.outage == "" && s.unsettled == ""
+	return s.soonAutomatic() && s.halted == "" && s.unsettled == ""
+}
+
+// soonAutomatic is like automatic, but ignores the obstacles that usually end by themselves.
+func (s *survey) soonAutomatic() bool { return s.Mode == topicconfig.BalanceAuto && s.outage == "" }
+
+// roles lists the brokers that may receive replicas, and those that must give up all.
+func (s *survey) roles() string {
+	var open []int32
+	for b := range s.img.Brokers() {
+		if b.Active() && b.AcceptsReplicas() {
+			open = append(open, b.ID)
+		}
+	}
+	return fmt.Sprint(open, s.removing, s.dead)
 }
 
 func (s *survey) unchangedFor(broker int32) time.Duration { return s.now.Sub(s.brokers[broker].since) }

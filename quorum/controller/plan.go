@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -23,6 +24,9 @@ type PlanOptions struct {
 	// replicas make only forced moves. Settled ones also leave a disk that is above DiskLimitPercent.
 	Settled      map[fsm.PartitionID]bool
 	ManualTopics []string
+	// Previous is the plan whose first moves have begun, or nil. The search starts from its other moves. A search from
+	// scratch may aim at another assignment, which wastes the moves so far.
+	Previous *Proposal
 	// Tolerance says which brokers count as even. A zero field selects its default.
 	Tolerance Tolerance
 }
@@ -50,7 +54,8 @@ type Tolerance struct {
 //  6. The moves copy few bytes.
 //
 // The search changes a copy of the assignment, one or two replicas at a time. Only the difference between its start and
-// its end is copied, so taking back a step is free (ADR 0125). The search is greedy, and may miss a better assignment.
+// its end is copied, so taking back a step is free (ADR 0125). Greedy steps meet rules 1 to 4, and trim then searches
+// for an equally even assignment that copies less (ADR 0135). Both may miss a better one.
 //
 // A running reassignment counts as finished. Brokers that are fenced, shutting down, cordoned or drained receive no
 // replicas, and rules 3 to 5 ignore them. So a restart of a broker in a balanced cluster gives an empty plan.
@@ -62,26 +67,57 @@ func Plan(img *fsm.Image, usage Usage, o PlanOptions) (*Proposal, error) {
 	}
 	o.Tolerance = Tolerance{Percent: cmp.Or(o.Tolerance.Percent, 10), Bytes: cmp.Or(o.Tolerance.Bytes, 4<<20)}
 	p := newPlanner(img, usage, o)
+	p.resume()
 	p.eachPartition(p.placeForced)
-	if o.ForcedOnly {
-		for _, part := range p.parts {
-			part.pinned = true
-		}
-	} else {
+	for before := -1; p.steps > before && !o.ForcedOnly; { // a relief may make room for a replica that belongs in that rack
 		p.spreadRacks()
+		before = p.steps
 		p.relieveDisks()
 	}
 	p.spreadTopics()
-	if p.levelBytes() {
+	optional, weights := !p.moving, slices.Clone(p.weights)
+	p.levelBytes()
+	if p.trim() && p.even() {
 		p.trim()
-		p.spreadTopics()
-		p.levelBytes()
+	}
+	if optional && p.moving && !p.byCount && !p.worthStarting(weights) {
+		p = newPlanner(img, usage, o)
+		p.eachPartition(p.placeForced) // it moves nothing, and notes the problems
 	}
 	p.eachPartition((*plannedPartition).keepPositions)
 	if !o.ForcedOnly {
 		p.levelLeaders()
 	}
 	return p.proposal(), nil
+}
+
+// even applies the rules for topics and bytes, and reports whether that changed the plan.
+func (p *planner) even() bool {
+	before := p.steps
+	p.spreadTopics()
+	p.levelBytes()
+	return p.steps > before
+}
+
+// worthStarting reports whether the plan changes a broker's weight by a sixth of the tolerance, as the smallest plan
+// that makes two brokers even does. A plan that mostly swaps replicas must change it twice as much.
+//
+// Racks or large replicas can keep brokers apart for good. Noise in the sizes would then start small moves at any time.
+func (p *planner) worthStarting(weights []int64) bool {
+	var copied, shifted int64
+	for _, part := range p.parts {
+		for _, b := range part.to {
+			copied += part.weight * int64(index(!part.wasOn(b)))
+		}
+	}
+	for i, was := range weights {
+		shifted += max(p.weights[i]-was, 0)
+	}
+	least := float64(p.Tolerance.Percent*(1+index(copied > 2*shifted))) / 600
+	return slices.ContainsFunc(p.open, func(b *plannedBroker) bool {
+		was, is := float64(weights[b.index]), float64(p.weights[b.index])
+		return math.Abs(is-was) >= min(was, is)*least
+	})
 }
 
 // eachPartition calls fn for the partitions of the selected topics.

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -13,7 +14,8 @@ import (
 )
 
 // BenchmarkPlan plans for 100 brokers in three racks, and 100,000 partitions of three replicas. The goal is 1 s.
-// gap-% is the difference in bytes between the fullest and the emptiest broker after the plan.
+// gap-% is the difference in bytes between the fullest and the emptiest broker after the plan. resumed-ms is the
+// time of a plan that continues it.
 func BenchmarkPlan(b *testing.B) {
 	equal, unequal := strings.Repeat("abc", 34)[:100], strings.Repeat("abcaabaabc", 10)
 	for _, start := range []struct {
@@ -44,6 +46,9 @@ func BenchmarkPlan(b *testing.B) {
 					p = f.planWith(usage, PlanOptions{Exclude: start.exclude})
 				}
 				reportCPU(b, begin)
+				resumed := time.Now()
+				f.planWith(usage, PlanOptions{Exclude: start.exclude, Previous: p})
+				b.ReportMetric(float64(time.Since(resumed).Milliseconds()), "resumed-ms")
 				var net int64
 				for _, broker := range p.Brokers {
 					net += max(broker.After.Bytes-broker.Before.Bytes, 0)

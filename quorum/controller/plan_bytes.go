@@ -3,20 +3,18 @@ package controller
 import (
 	"iter"
 	"math"
-	"slices"
 )
 
-// levelBytes evens out the weights of the brokers, and reports whether moves are running or planned.
+// levelBytes evens out the weights of the brokers.
 //
 // It uses the cheapest transfers first. Swapping replicas of 10 GB and 9 GB copies 19 GB to shift 1 GB. A transfer must
 // shift at least a fifth of what it copies.
-func (p *planner) levelBytes() bool {
+func (p *planner) levelBytes() {
 	for _, yield := range [...]float64{0.9, 0.5, 0.2} {
 		p.levelWithHysteresis(&leveler{brokers: p.open, load: p.weights, shift: func(from, to *plannedBroker) (bool, func(*plannedBroker) bool) {
 			return p.shiftBytes(&transfer{planner: p, from: from, to: to, yield: yield})
 		}})
 	}
-	return p.moving
 }
 
 // transfer is the search for steps that shift weight between two brokers, and keep the spread of their topic.
@@ -121,112 +119,4 @@ func (t *transfer) consider(first, second replicaStep) {
 	if score > t.score && (second.part == nil || second.allowed()) && t.fits(first, second, fillEven) && t.fits(second, first, fillEven) {
 		t.best, t.score = [...]replicaStep{first, second}, score
 	}
-}
-
-// trimmer takes back planned copies or replaces them with smaller ones, as long as no rule gets worse.
-type trimmer struct {
-	*planner
-	// low and high bound the weight of each broker, by index.
-	low, high []int64
-	best      [2]replicaStep
-	cost      int64
-}
-
-func (p *planner) trim() {
-	t := &trimmer{planner: p, low: make([]int64, len(p.brokers)), high: make([]int64, len(p.brokers))}
-	if !t.bound(p.open) { // racks of unequal size cannot be even with each other
-		for rack := range p.numRacks {
-			t.bound(slices.DeleteFunc(slices.Clone(p.open), func(b *plannedBroker) bool { return b.rack != rack }))
-		}
-	}
-	reserved := p.effort / 4 // for the last levelBytes
-	for trimmed := true; trimmed; {
-		trimmed = false
-		for _, part := range p.parts {
-			for p.effort > reserved && t.cheapen(part) {
-				trimmed = true
-			}
-		}
-	}
-}
-
-// bound lets the weights of some brokers vary within their current range, widened to the tolerance. It reports whether
-// they are even.
-func (t *trimmer) bound(brokers []*plannedBroker) bool {
-	low, high := int64(math.MaxInt64), int64(0)
-	for _, b := range brokers {
-		low, high = min(low, t.weights[b.index]), max(high, t.weights[b.index])
-	}
-	slack := int64(t.share()*float64(high)) - (high - low)
-	for _, b := range brokers {
-		t.low[b.index], t.high[b.index] = low-max(slack/2, 0), high+max(slack/2, 0)
-	}
-	return slack >= 0
-}
-
-// cheapen takes back one copy of a partition, if need be together with a step of another partition of the topic.
-func (t *trimmer) cheapen(part *plannedPartition) bool {
-	t.best, t.cost = [2]replicaStep{}, 0
-	for _, added := range part.to {
-		for _, left := range part.from {
-			if back := (replicaStep{part, added, left}); left.open && back.cost() < 0 && back.allowed() {
-				t.explore(back)
-			}
-		}
-	}
-	t.take(t.best[:]...)
-	return t.cost < 0
-}
-
-// explore considers the steps that restore the topic's spread after a copy is taken back.
-func (t *trimmer) explore(back replicaStep) {
-	topic, added, left := back.part.topic, back.from, back.to
-	if topic.count(added) > topic.count(left) {
-		t.consider(back, replicaStep{})
-	}
-	for other := range t.companions(back.part) {
-		for _, b := range other.to {
-			if b == left || b.open && b != added && topic.count(b) > topic.count(left) {
-				t.consider(back, replicaStep{other, b, added})
-			}
-		}
-		if !other.isOn(left) {
-			continue
-		}
-		t.effort -= len(t.open) / 8
-		for _, b := range t.open {
-			if b != left && topic.count(added) > topic.count(b) {
-				t.consider(back, replicaStep{other, left, b})
-			}
-		}
-	}
-}
-
-func (t *trimmer) consider(first, second replicaStep) {
-	cost := first.cost() + second.cost()
-	if cost >= t.cost || second.part != nil && !second.allowed() {
-		return
-	}
-	for _, b := range [...]*plannedBroker{first.from, first.to, second.from, second.to} {
-		if b == nil {
-			continue
-		}
-		if weight := t.weights[b.index] + first.effectOn(b) + second.effectOn(b); weight < t.low[b.index] || weight > t.high[b.index] {
-			return
-		}
-	}
-	if t.fits(first, second, fillEven) && t.fits(second, first, fillEven) {
-		t.best, t.cost = [...]replicaStep{first, second}, cost
-	}
-}
-
-// effectOn returns how the step changes a broker's weight.
-func (s replicaStep) effectOn(b *plannedBroker) int64 {
-	switch b {
-	case s.from:
-		return -s.part.weight
-	case s.to:
-		return s.part.weight
-	}
-	return 0
 }

@@ -11,9 +11,11 @@ import (
 type fillLevel int
 
 const (
-	// fillEven limits the moves for topics and bytes, and ends a relief. The gap to fillHigh keeps a replica that grows
-	// a little from being sent back.
+	// fillEven limits the moves for topics and bytes. The gap to fillRelieved keeps them from returning the replicas of
+	// a relief when the others shrink a little.
 	fillEven fillLevel = iota
+	// fillRelieved ends a relief. The gap to fillHigh keeps replicas that grow a little from starting the next one.
+	fillRelieved
 	// fillHigh starts a relief. It limits that relief's destinations, and those of a removal.
 	fillHigh
 	// fillUrgent limits the moves that restore copies or racks, which matter more than DiskLimitPercent.
@@ -30,6 +32,8 @@ type plannedDisk struct {
 	// all running and planned moves, and before was final when the plan began.
 	peak, final, before int64
 	limits              [numFillLevels]int64
+	// ceiling is the highest final that trim accepts.
+	ceiling int64
 	// leaving is set if a running move frees space, and relieved if the plan moves replicas for that purpose.
 	leaving, relieved bool
 }
@@ -73,7 +77,7 @@ func (d *plannedDisk) addReplica(present, final int64) {
 	d.leaving = d.leaving || final < present
 }
 
-// setLimits sets the limits to 75, 80 and 90 % of the capacity, unless other files leave too little of that.
+// setLimits sets the limits to 72, 75, 80 and 90 % of the capacity, unless other files leave too little of that.
 //
 // Other files may fill 85 % of a laptop's disk, and no move can bring it to 80 %. The limits then divide the remaining
 // 15 %, so that small replicas may arrive and large ones still leave.
@@ -83,7 +87,8 @@ func (d *plannedDisk) setLimits() {
 	if other >= high {
 		high = (other + d.capacity) / 2
 	}
-	d.limits = [...]int64{max(d.capacity/100*(DiskLimitPercent-5), (other+high)/2), high, (high + d.capacity) / 2}
+	relieved := max(d.capacity/100*(DiskLimitPercent-5), (other+high)/2)
+	d.limits = [...]int64{relieved - (high-relieved)*3/5, relieved, high, (high + d.capacity) / 2}
 	d.before = d.final
 }
 
@@ -146,7 +151,7 @@ func (p *planner) fits(s, companion replicaStep, level fillLevel) bool {
 	return true
 }
 
-// reserve takes the room for a move's copies, or reports that there is none yet. A replica frees its room only when the
+// reserve takes the room for a move's copies, and reports whether they fit now. A replica frees its room only when the
 // move is complete, so departures do not count. That makes every subset of the moves fit.
 func (p *planner) reserve(part *plannedPartition, level fillLevel) bool {
 	var taken []*plannedDisk
@@ -172,38 +177,40 @@ func (p *planner) reserve(part *plannedPartition, level fillLevel) bool {
 	return ok
 }
 
-// relieveDisks moves replicas off each disk that is above fillHigh, or that running moves are taking down to fillEven.
+// relieveDisks moves replicas off each disk that is above fillHigh, or that running moves are taking down to fillRelieved.
 func (p *planner) relieveDisks() {
-	for _, level := range [...]fillLevel{fillEven, fillHigh} {
+	for _, level := range [...]fillLevel{fillRelieved, fillHigh} {
 		for _, b := range p.brokers {
 			for _, d := range b.disks {
-				over := d.final > d.limits[fillHigh] || d.leaving && d.final > d.limits[level]
-				if over && !p.countsOnly && b.info.Active() {
-					p.relieve(b, d, level)
+				over := d.final > d.limits[fillHigh] || (d.leaving || d.relieved) && d.final > d.limits[level]
+				if !over || p.countsOnly || !b.info.Active() {
+					continue
+				}
+				p.relieve(b, d, level, func(part *plannedPartition) bool { return part.mayLeave(b) })
+				// Settled replicas are the last resort, because they may return to the broker that they have just left. A
+				// new broker has no others. They go only to disks that stay at fillRelieved, or full disks would pass them around.
+				if level == fillRelieved && min(d.before, d.final) > d.limits[fillHigh] {
+					p.relieve(b, d, level, func(part *plannedPartition) bool { return !part.fixed && part.isOn(b) })
 				}
 			}
 		}
 	}
 }
 
-// relieve takes a disk down to a level, and fills no other disk beyond it. It moves the largest replicas, because the
-// topic spread then suffers least. The last one is the smallest that is enough.
-//
-// Settled replicas may leave a full disk, because a new broker has no others. They go only to disks that stay at
-// fillEven, so that nearly full disks do not pass them around.
-func (p *planner) relieve(b *plannedBroker, d *plannedDisk, level fillLevel) {
+// relieve takes a disk down to a level, and fills no other disk beyond it. It moves the largest replicas that are not too
+// large, because the topic spread then suffers least. The last one is the smallest that is enough.
+func (p *planner) relieve(b *plannedBroker, d *plannedDisk, level fillLevel, mayLeave func(*plannedPartition) bool) {
 	parts := slices.DeleteFunc(slices.Clone(b.held), func(part *plannedPartition) bool {
 		return part.size <= d.capacity>>20 || !slices.Contains(p.disksOf(part, b), d) // tiny replicas do not help
 	})
 	slices.SortStableFunc(parts, func(x, y *plannedPartition) int { return cmp.Compare(y.size, x.size) })
-	evenSettled := level == fillEven && d.before > d.limits[fillHigh]
 	var enough replicaStep
 	for _, part := range parts {
 		excess := d.final - d.limits[level]
-		if excess <= 0 || enough.part != nil && part.size < excess {
+		if excess <= 0 || enough.part != nil && enough.part.size <= excess+excess/2 && part.size < excess {
 			break
 		}
-		if mayLeave := part.mayLeave(b) || evenSettled && !part.fixed && part.isOn(b); !mayLeave {
+		if !mayLeave(part) {
 			continue
 		}
 		s := p.destination(replicaStep{part: part, from: b}, level, func(to *plannedBroker) bool { return !slices.Contains(to.landing, d) })
@@ -216,5 +223,7 @@ func (p *planner) relieve(b *plannedBroker, d *plannedDisk, level fillLevel) {
 			p.take(s)
 		}
 	}
-	p.take(enough)
+	if d.final > d.limits[level] && enough.part != nil && p.fits(enough, replicaStep{}, level) {
+		p.take(enough)
+	}
 }

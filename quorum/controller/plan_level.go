@@ -155,18 +155,55 @@ func (s *topicSpread) add(part *plannedPartition, b *plannedBroker) {
 	}
 }
 
-// shift moves one replica of the topic. It prefers a step that copies nothing more. Among the others, it chooses the
-// size that also evens out the topic's bytes. trim later looks for smaller ones.
+// shift moves one replica of the topic.
+//
+// If only replicas that must stay could go there, it takes a detour through a third broker. Otherwise a later plan
+// would move one of those replicas a second time.
 func (s *topicSpread) shift(from, to *plannedBroker) (bool, func(*plannedBroker) bool) {
-	ideal := (s.topicWeights[from.index] - s.topicWeights[to.index]) / (s.counts[from.index] - s.counts[to.index])
+	direct := s.choose(from, to)
+	if direct.found {
+		s.move(direct)
+		return true, nil
+	}
+	if n := len(s.queues[from.index]); n > 0 && int64(n) < s.counts[from.index] {
+		for _, via := range s.open {
+			if s.effort -= n + len(s.queues[via.index]); s.effort <= 0 {
+				break
+			}
+			if in, out := s.choose(from, via), s.choose(via, to); in.found && out.found {
+				s.move(out)
+				s.move(in)
+				return true, nil
+			}
+		}
+	}
+	if !direct.rackOpen {
+		return false, inRack(to.rack)
+	}
+	return false, nil
+}
+
+// choice is the best replica to move between two brokers, if one was found.
+type choice struct {
+	replicaStep
+	// at is the replica's index in the queue, and seen how much of the queue was searched.
+	at, seen int
+	// rackOpen is set if the racks allow a move.
+	found, rackOpen bool
+}
+
+// choose prefers a step that copies nothing more. Among the others, it chooses the size that also evens out the topic's
+// bytes. trim later looks for smaller ones.
+func (s *topicSpread) choose(from, to *plannedBroker) choice {
+	ideal := (s.topicWeights[from.index] - s.topicWeights[to.index]) / max(s.counts[from.index]-s.counts[to.index], 1)
 	queue := s.queues[from.index]
-	best, bestMiss, seen, compared, rackOpen := -1, int64(0), 0, 0, false
-	for ; seen < len(queue) && compared < s.sample; seen++ {
-		step := replicaStep{queue[seen], from, to}
+	c, bestMiss := choice{}, int64(0)
+	for compared := 0; c.seen < len(queue) && compared < s.sample; c.seen++ {
+		step := replicaStep{queue[c.seen], from, to}
 		if !step.keepsRacks() {
 			continue
 		}
-		if rackOpen = true; step.part.isOn(to) || !s.fits(step, replicaStep{}, fillEven) {
+		if c.rackOpen = true; step.part.isOn(to) || !s.fits(step, replicaStep{}, fillEven) {
 			continue
 		}
 		compared++
@@ -174,25 +211,22 @@ func (s *topicSpread) shift(from, to *plannedBroker) (bool, func(*plannedBroker)
 		if cost := step.cost(); cost <= 0 {
 			miss = cost - 1
 		}
-		if best < 0 || miss < bestMiss {
-			best, bestMiss = seen, miss
+		if !c.found || miss < bestMiss {
+			c.replicaStep, c.at, c.found, bestMiss = step, c.seen, true, miss
 		}
 	}
-	switch {
-	case !rackOpen:
-		return false, inRack(to.rack)
-	case best < 0:
-		return false, nil
+	return c
+}
+
+func (s *topicSpread) move(c choice) {
+	queue := s.queues[c.from.index]
+	queue[c.at] = queue[0]
+	if queue = queue[1:]; c.cost() > 0 { // the next search starts with other replicas
+		queue = append(queue[c.seen-1:], queue[:c.seen-1]...)
 	}
-	part := queue[best]
-	queue[best] = queue[0]
-	if queue = queue[1:]; bestMiss >= 0 { // the next search starts with other replicas
-		queue = append(queue[seen-1:], queue[:seen-1]...)
-	}
-	s.queues[from.index] = queue
-	s.take(replicaStep{part, from, to})
-	s.counts[from.index]--
-	s.topicWeights[from.index] -= part.weight
-	s.add(part, to)
-	return true, nil
+	s.queues[c.from.index] = queue
+	s.take(c.replicaStep)
+	s.counts[c.from.index]--
+	s.topicWeights[c.from.index] -= c.part.weight
+	s.add(c.part, c.to)
 }

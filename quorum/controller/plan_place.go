@@ -4,12 +4,55 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
 )
+
+// resume takes the moves of the previous plan that have not begun, and are still possible.
+func (p *planner) resume() {
+	if p.Previous == nil {
+		return
+	}
+	topics := make(map[fsm.UUID]*plannedTopic, len(p.topics))
+	for _, t := range p.topics {
+		topics[t.ID()] = t
+	}
+	for _, moves := range [...][]Move{p.Previous.Moves, p.Previous.waiting} {
+		for _, m := range moves {
+			if t := topics[m.ID.Topic]; t != nil && t.selected && int(m.Partition) < len(t.parts) {
+				p.resumeMove(t.parts[m.Partition], m)
+			}
+		}
+	}
+	p.resumed = p.steps > 0
+}
+
+func (p *planner) resumeMove(part *plannedPartition, m Move) {
+	if part.offline || !slices.EqualFunc(part.from, m.From, func(b *plannedBroker, id int32) bool { return b.id == id }) {
+		return
+	}
+	left := slices.DeleteFunc(slices.Clone(part.from), func(b *plannedBroker) bool { return slices.Contains(m.To, b.id) })
+	for _, id := range m.Added() {
+		s := replicaStep{part: part, to: p.byID[id]}
+		i := slices.IndexFunc(left, func(b *plannedBroker) bool {
+			s.from = b
+			return s.to != nil && s.to.open && (b.gone != "" || !part.pinned) && s.keepsRacks() && p.fits(s, replicaStep{}, fillHigh)
+		})
+		if i < 0 {
+			continue
+		}
+		for _, d := range p.disksOf(part, s.from) {
+			d.relieved = d.relieved || m.Code == MoveDiskFull && d.final > d.limits[fillRelieved]
+		}
+		p.take(s)
+		left = slices.Delete(left, i, i+1)
+	}
+}
 
 // placeForced moves a partition's replicas off dead and removed brokers, and adds missing replicas.
 func (p *planner) placeForced(part *plannedPartition) {
 	for _, b := range part.from {
-		if b.gone != "" {
+		if b.gone != "" && part.isOn(b) {
 			p.force(replicaStep{part: part, from: b})
 		}
 	}

@@ -8,6 +8,7 @@ type Proposal struct {
 	Moves []Move
 	// Waiting counts further moves that need the room that other moves free. A later plan has them.
 	Waiting int
+	waiting []Move // for PlanOptions.Previous
 	// Brokers lists the registered brokers, and the unregistered ones that still have replicas, by id.
 	Brokers []BrokerPlan
 	// Problems lists what no move can fix, once for each code and broker.

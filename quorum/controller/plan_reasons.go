@@ -51,15 +51,15 @@ func (p *planner) propose(out *Proposal, m plannedMove, code MoveCode) {
 	if code == MoveBrokerDead || code == MoveReplicationFactor || code == MoveRack {
 		level = fillUrgent
 	}
-	if !p.reserve(m.plannedPartition, level) {
-		out.Waiting++
-		return
-	}
 	move := Move{Topic: m.topic.Name(), Partition: m.id, ID: m.key(), From: idsOfPlanned(m.from), To: idsOfPlanned(m.to), Code: code, Reason: m.reason}
 	for _, b := range m.to {
 		move.Bytes += m.size * int64(index(!m.wasOn(b)))
 	}
-	out.Moves = append(out.Moves, move)
+	if p.reserve(m.plannedPartition, level) {
+		out.Moves = append(out.Moves, move)
+	} else {
+		out.Waiting, out.waiting = out.Waiting+1, append(out.waiting, move)
+	}
 }
 
 // summarize adds the loads of the brokers and the problems.

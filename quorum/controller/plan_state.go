@@ -23,9 +23,13 @@ type planner struct {
 	countsOnly, byCount bool
 	// moving is set if a reassignment is running or planned. It selects the tighter tolerance.
 	moving bool
+	// resumed is set if the search has started from moves of PlanOptions.Previous.
+	resumed bool
 	// sample is how many candidates a search compares, and effort how many more all searches for bytes may try.
 	sample, effort int
-	problems       []Problem
+	// steps counts the steps taken, and trials is how many more trim may try.
+	steps, trials int
+	problems      []Problem
 }
 
 type plannedBroker struct {
@@ -52,6 +56,8 @@ type plannedTopic struct {
 	selected bool
 	// counts has the number of replicas on each broker, by index. It is nil for a small topic, to save memory.
 	counts []int32
+	// spans has the counts that trim accepts, by index. It is nil until trim needs it.
+	spans []span
 }
 
 type plannedPartition struct {
@@ -64,14 +70,16 @@ type plannedPartition struct {
 	// pinned allows only forced moves of the current replicas. fixed also keeps their order.
 	pinned, fixed bool
 	offline       bool
+	// listed is set if the partition is in trimmer.changed.
+	listed bool
 }
 
 const (
 	// smallTopicPartitions is the size below which a topic's replicas are counted on demand.
 	smallTopicPartitions = 8
-	// planEffort bounds the time of the searches for bytes to a few tenths of a second. If a plan runs out of it, the
+	// planEffort bounds the time of the searches for bytes to about two tenths of a second. If a plan runs out of it, the
 	// next plan continues.
-	planEffort = 4_000_000
+	planEffort = 2_000_000
 )
 
 func newPlanner(img *fsm.Image, usage Usage, o PlanOptions) *planner {
@@ -140,7 +148,7 @@ func (p *planner) loadTopic(topic *fsm.Topic, usage Usage) {
 		running := len(state.Adding)+len(state.Removing) > 0
 		part.offline = state.Leader == fsm.NoLeader
 		part.fixed = manual || running || part.offline
-		part.pinned = part.fixed || p.Settled[part.key()]
+		part.pinned = part.fixed || p.ForcedOnly || p.Settled[part.key()]
 		p.moving = p.moving || running
 		p.loadReplicas(part, &state, usage)
 	}
@@ -177,6 +185,7 @@ func (p *planner) weigh() {
 	}
 	p.byCount = p.countsOnly || total < p.Tolerance.Bytes*int64(len(p.open))
 	p.sample = min(max(1<<20/(len(p.parts)+1), 8), 512)
+	p.trials = trimTrials / (1 + len(p.parts)/15_000) // a trial in a large cluster mostly waits for memory
 	p.weights = make([]int64, len(p.brokers))
 	for _, t := range p.topics {
 		if len(t.parts) >= smallTopicPartitions {
@@ -189,6 +198,18 @@ func (p *planner) weigh() {
 			for _, b := range part.to {
 				p.account(part, b, 1)
 			}
+		}
+	}
+}
+
+// listHeld renews the lists of the brokers' partitions.
+func (p *planner) listHeld() {
+	for _, b := range p.brokers {
+		b.held = b.held[:0]
+	}
+	for _, part := range p.parts {
+		for _, b := range part.to {
+			b.held = append(b.held, part)
 		}
 	}
 }
@@ -301,6 +322,6 @@ func (p *planner) take(steps ...replicaStep) {
 		}
 		p.account(s.part, s.to, 1)
 		p.charge(s.part, s.to, s.part.size)
-		p.moving = true
+		p.moving, p.steps = true, p.steps+1
 	}
 }

@@ -1,0 +1,82 @@
+package controller
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// The greedy steps move the replica of 40 GiB, and then need others to make up for it.
+func TestTrimFindsTheSmallReplicasThatAreEnough(t *testing.T) {
+	t.Parallel()
+	f := newPlanFixture(t, "..")
+	f.topic("foo", 4, func(i int) (int64, []int32) { return []int64{40, 40, 1, 1}[i] * planGiB, []int32{1} })
+	f.singles(2, 10, 8*planGiB)
+	if p := f.balance(PlanOptions{}); p.Bytes() != 2*planGiB {
+		t.Fatalf("%+v", p.Moves)
+	}
+}
+
+func TestNextPlanContinuesThePreviousOne(t *testing.T) {
+	t.Parallel()
+	dice := rand.New(rand.NewPCG(7, 8))
+	for run := range 20 {
+		f := randomPlanFixture(t, dice)
+		first := f.plan(PlanOptions{})
+		o, begun := PlanOptions{Previous: first, Settled: map[fsm.PartitionID]bool{}}, &Proposal{Moves: first.Moves[:len(first.Moves)/3]}
+		for _, m := range begun.Moves {
+			f.begin(m)
+			o.Settled[m.ID] = true
+		}
+		if rest := f.plan(o); begun.Bytes()+rest.Bytes() > first.Bytes() {
+			t.Errorf("run %d: %d of %d bytes have begun, and the next plan copies %d", run, begun.Bytes(), first.Bytes(), rest.Bytes())
+		}
+	}
+}
+
+func TestPreviousPlanCannotBreakARule(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*planFixture, *PlanOptions){
+		"fenced":      func(f *planFixture, _ *PlanOptions) { f.setState(3, stateFenced, false) },
+		"full":        func(f *planFixture, _ *PlanOptions) { f.capacity[3] = planGiB },
+		"manual":      func(_ *planFixture, o *PlanOptions) { o.ManualTopics = []string{"foo"} },
+		"only forced": func(_ *planFixture, o *PlanOptions) { o.ForcedOnly = true },
+	} {
+		f := newPlanFixture(t, "...")
+		f.topic("foo", 6, striped(planGiB, 2, 1))
+		o := PlanOptions{Previous: f.plan(PlanOptions{})}
+		if change(f, &o); len(o.Previous.Moves) != 2 || f.plan(o).Brokers[2].After.Replicas > 0 {
+			t.Errorf("%s: %+v after %+v", name, f.plan(o).Moves, o.Previous.Moves)
+		}
+	}
+}
+
+// Only broker 1 has too many replicas. Its partition 0 must stay, and partition 1 is already in the rack of broker 4.
+func TestTopicTakesADetourAroundASettledReplica(t *testing.T) {
+	t.Parallel()
+	f := newPlanFixture(t, "abcbde")
+	f.topic("foo", 3, func(i int) (int64, []int32) { return planGiB, [][]int32{{1, 5}, {1, 2}, {3, 6}}[i] })
+	o := PlanOptions{Settled: map[fsm.PartitionID]bool{f.key("foo", 0): true}}
+	f.finish(f.plan(o).Moves...)
+	if got := f.replicasOf("foo"); slices.Min(got) != 1 {
+		t.Fatal(got)
+	}
+}
+
+func TestBrokersThatCannotBeEvenMakeNoSmallMoves(t *testing.T) {
+	t.Parallel()
+	f := newPlanFixture(t, "..")
+	f.topic("empty", 50, striped(0, 2, 2))
+	f.singles(1, 1, 1000*planGiB)
+	f.singles(2, 20, 40*planGiB)
+	f.singles(1, 1, 10*planGiB)
+	if p := f.plan(PlanOptions{}); p.Bytes() > 0 {
+		t.Fatalf("%+v", p.Moves)
+	}
+	f.singles(1, 1, 10*planGiB)
+	if p := f.plan(PlanOptions{}); p.Bytes() != 20*planGiB {
+		t.Fatalf("%+v", p.Moves)
+	}
+}
