@@ -1,6 +1,7 @@
 package balancing
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -12,7 +13,8 @@ import (
 //   - No replica is on a dead or removed broker, and no partition has more replicas in one rack.
 //   - Each broker's replicas of each topic, and its bytes, are between the lowest and the highest value that the run
 //     ended with. If racks kept the brokers from becoming even, the range is that of the broker's rack.
-//   - A small disk that was above 80 % is at most as full. Small disks do not widen the range of other brokers.
+//   - A small disk that was above 80 % is at most as full, and may be 4 % emptier.
+//   - Small disks do not widen the range of other brokers.
 //
 // The goal does not say which replica goes where. It cannot be the fixed promise of 15 %: a cluster that starts at
 // 15.1 % would have a bound near 0, which no balancer with hysteresis can approach.
@@ -40,7 +42,7 @@ func newGoal(s *start, end [][]partition) *goal {
 	bytes := s.ranges(after, func(r interval) bool { return r.high <= 1.15*r.low })
 	for id, b := range s.brokers {
 		if limit := b.capacity / 100 * 80; before[id] > limit {
-			bytes[id].high = float64(after[id])
+			bytes[id] = interval{min(bytes[id].low, 0.96*float64(after[id])), float64(after[id])}
 		} else {
 			bytes[id].high = min(bytes[id].high, float64(max(limit, after[id])))
 		}
@@ -74,119 +76,128 @@ func (s *start) ranges(values []int64, even func(interval) bool) []interval {
 
 // lowerBound returns bytes that every way to the goal must copy. It shares no code with the planner.
 //
-// It is a Lagrangian relaxation. Give each limit a price: a positive one is charged for every unit above the upper end
-// of the range and refunded for every unit below it, and a negative one likewise for the lower end. An assignment
-// within the limits pays nothing or gets a refund, so its copied bytes are at least its total with prices. With
-// prices instead of limits the partitions are independent, and the smallest total is the sum of their cheapest
-// placements. So that sum is a lower bound for any prices. The search for good prices only makes it tighter.
-//
-// The search stops when the bound reaches enough.
-func (g *goal) lowerBound(moved, enough float64) float64 {
-	prices, slope, direction, scale := g.table(), g.table(), g.table(), g.scales()
-	best, pace, stalled := 0.0, 1.0, 0
-	for round := 0; round < 20_000 && pace > 1e-4 && best < enough; round++ {
-		total := g.cheapest(prices, slope)
-		if stalled++; total > best {
-			best, stalled = total, 0
-		} else if stalled > 100 {
-			pace, stalled = pace/2, 0
+// The first bound allows fractions of replicas. That is too low if a few large replicas decide the cost. The search
+// then splits it into cases, until it reaches enough or has tried too many.
+func (g *goal) lowerBound(enough float64) float64 {
+	places := g.places()
+	p := g.program(places, enough)
+	p.relax(math.Inf(1))
+	s := &splitter{enough: 1, cases: casesMax}
+	// A case limits how many large replicas arrive, stay or do either: for one topic or all, on one broker or all.
+	for _, key := range []func(place) [3]int{
+		func(x place) [3]int { return [3]int{x.topic, x.broker} },
+		func(x place) [3]int { return [3]int{x.topic, x.broker, x.copies} },
+		func(x place) [3]int { return [3]int{x.broker, x.copies} },
+		func(x place) [3]int { return [3]int{x.topic, x.copies} },
+		func(x place) [3]int { return [3]int{x.copies} },
+	} {
+		s.lists = append(s.lists, group(places, key)...)
+	}
+	return s.bound(p) * enough
+}
+
+// cannotBeEven reports whether it is proven that no assignment with these spreads of the topics has bytes within 15 %.
+// For example, one replica may be larger than the share of a broker.
+func (g *goal) cannotBeEven() bool {
+	var total float64
+	for _, bytes := range g.bytes(g.topics) {
+		total += float64(bytes)
+	}
+	const step = 1.002
+	mean := total / float64(len(g.brokers))
+	for low := mean / 1.15; low <= mean; low *= step { // the emptiest broker has between low and low × step
+		g.limits[len(g.topics)] = slices.Repeat([]interval{{low, low * step * 1.15}}, len(g.brokers))
+		if g.lowerBound(2*total) <= 1.5*total { // no assignment copies more than total
+			return false
 		}
-		norm := 0.0
-		for row := range prices {
-			for id := range prices[row] {
-				direction[row][id] = 0.8*direction[row][id] + 0.2*slope[row][id]
-				norm += scale[row] * slope[row][id] * slope[row][id]
-			}
-		}
-		if norm == 0 {
-			break // the cheapest placements are within the limits, so the bound is exact
-		}
-		for row := range prices {
-			for id, price := range prices[row] {
-				if prices[row][id] += pace * (moved - total) / norm * scale[row] * direction[row][id]; price*prices[row][id] < 0 {
-					prices[row][id] = 0
+	}
+	return true
+}
+
+// casesMax limits the search for one bound to some seconds.
+const casesMax = 4_000
+
+// place is a variable of the program. It is 1 if the broker ends with a replica of the partition.
+type place struct {
+	topic, partition, broker int
+	size                     float64
+	// copies is 1 if the broker starts without that replica.
+	copies int
+}
+
+// places returns the variables, the largest partitions first.
+func (g *goal) places() []place {
+	var places []place
+	for t, topic := range g.topics {
+		for i, p := range topic {
+			for id, b := range g.brokers {
+				x := place{t, i, id, float64(p.size), 1}
+				if slices.Contains(p.replicas, int32(id)) {
+					x.copies = 0
+				}
+				if !b.gone() && p.size > 0 {
+					places = append(places, x)
 				}
 			}
 		}
 	}
-	return best
+	slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare(b.size, a.size) })
+	return places
 }
 
-func (g *goal) table() [][]float64 {
-	table := make([][]float64, len(g.limits))
-	for row := range table {
-		table[row] = make([]float64, len(g.brokers))
+// group returns one sum for the places of each key.
+func group(places []place, key func(place) [3]int) []sum {
+	var sums []sum
+	index := map[[3]int]int{}
+	for v, x := range places {
+		if _, ok := index[key(x)]; !ok {
+			index[key(x)], sums = len(sums), append(sums, nil)
+		}
+		sums[index[key(x)]] = append(sums[index[key(x)]], term{v, 1})
 	}
-	return table
+	return sums
 }
 
-// scales returns how fast the prices of each row change, so that replicas and bytes are comparable.
-func (g *goal) scales() []float64 {
-	var scales []float64
-	all := 1.0
-	for _, topic := range g.topics {
-		sum := 0.0
-		for _, p := range topic {
-			sum += float64(p.size)
-		}
-		all += sum
-		scales = append(scales, (sum+1)/float64(len(topic)*len(topic)))
+// program states the goal, with bytes in multiples of unit.
+//
+// Each copy replaces a replica of the same size. So a replica that arrives costs half its size, and one that leaves
+// the other half. The cheapest choice without limits is then the start, which saves the solver most of its work.
+func (g *goal) program(places []place, unit float64) *program {
+	base, costs := 0.0, make([]float64, len(places))
+	for _, bytes := range g.bytes(g.topics) {
+		base += float64(bytes) / unit / 2
 	}
-	return append(scales, 1/all)
+	for v, x := range places {
+		costs[v] = x.size / unit * (float64(x.copies) - 0.5)
+	}
+	p := newProgram(base, costs)
+	for _, s := range group(places, func(x place) [3]int { return [3]int{x.topic, x.partition} }) {
+		x := places[s[0].variable]
+		n := float64(len(g.topics[x.topic][x.partition].replicas))
+		p.limit(s, interval{n, n})
+	}
+	for _, s := range group(places, func(x place) [3]int { return [3]int{x.topic, x.partition, g.firstInRack(x.broker)} }) {
+		x := places[s[0].variable]
+		if most := g.perRack[x.topic][x.partition]; most < min(len(s), len(g.topics[x.topic][x.partition].replicas)) {
+			p.limit(s, interval{0, float64(most)})
+		}
+	}
+	for _, s := range group(places, func(x place) [3]int { return [3]int{x.topic, x.broker} }) {
+		x := places[s[0].variable]
+		p.limit(s, g.limits[x.topic][x.broker])
+	}
+	for _, s := range group(places, func(x place) [3]int { return [3]int{x.broker} }) {
+		for i, t := range s {
+			s[i].factor = places[t.variable].size / places[0].size
+		}
+		r := g.limits[len(g.topics)][places[s[0].variable].broker]
+		p.limit(s, interval{r.low / places[0].size, r.high / places[0].size})
+	}
+	return p
 }
 
-// cheapest returns the smallest total for the prices. It sets slope to how far that assignment is outside each limit.
-func (g *goal) cheapest(prices, slope [][]float64) float64 {
-	total, bytes := 0.0, len(g.topics)
-	for _, row := range slope {
-		clear(row)
-	}
-	costs := make([]float64, len(g.brokers))
-	var chosen []int32
-	for t, topic := range g.topics {
-		for i, p := range topic {
-			size := float64(p.size)
-			for id := range costs {
-				costs[id] = size + prices[t][id] + size*prices[bytes][id]
-			}
-			for _, id := range p.replicas {
-				costs[id] -= size
-			}
-			// Sets with a limit for each rack form a matroid, so taking the cheapest broker each time is optimal.
-			for chosen = chosen[:0]; len(chosen) < len(p.replicas); {
-				id := g.cheapestBroker(costs, chosen, g.perRack[t][i])
-				chosen, total = append(chosen, id), total+costs[id]
-				slope[t][id]++
-				slope[bytes][id] += size
-			}
-		}
-	}
-	for row, limits := range g.limits {
-		for id, r := range limits {
-			end := min(max(slope[row][id], r.low), r.high)
-			if prices[row][id] > 0 {
-				end = r.high
-			} else if prices[row][id] < 0 {
-				end = r.low
-			}
-			total -= prices[row][id] * end
-			slope[row][id] -= end
-		}
-	}
-	return total
-}
-
-func (g *goal) cheapestBroker(costs []float64, chosen []int32, perRack int) int32 {
-	best := int32(-1)
-	for id := range int32(len(costs)) {
-		if best >= 0 && costs[id] >= costs[best] || g.brokers[id].gone() || slices.Contains(chosen, id) {
-			continue
-		}
-		if _, most := g.sharing(append(chosen, id)); most <= perRack {
-			best = id
-		}
-	}
-	return best
+func (s *start) firstInRack(id int) int {
+	return slices.IndexFunc(s.brokers, func(b brokerStart) bool { return b.rack == s.brokers[id].rack })
 }
 
 // meets reports whether an assignment is part of the goal.
@@ -196,7 +207,7 @@ func (g *goal) meets(topics [][]partition) bool {
 		if row < len(topics) {
 			values = g.counts(topics[row])
 			for i, p := range topics[row] {
-				if _, most := g.sharing(p.replicas); most > g.perRack[row][i] {
+				if _, most := g.sharing(p.replicas); most > g.perRack[row][i] || slices.ContainsFunc(p.replicas, func(id int32) bool { return g.brokers[id].gone() }) {
 					return false
 				}
 			}
@@ -210,12 +221,13 @@ func (g *goal) meets(topics [][]partition) bool {
 	return true
 }
 
-// The bound is compared with all 6^5 assignments of five partitions to two of four brokers.
+// The bound is compared with all 6^5 assignments of five partitions to two of four brokers. A run may end anywhere, so
+// the goal is that of a random assignment. With so few cases, the bound must also reach the optimum.
 func TestBoundIsNeverAboveTheOptimum(t *testing.T) {
 	t.Parallel()
 	pairs := [][]int32{{0, 1}, {0, 2}, {0, 3}, {1, 2}, {1, 3}, {2, 3}}
-	var bounds, optima float64
-	for seed := range uint64(20) {
+	proofs := 0
+	for seed := range uint64(60) {
 		dice := rand.New(rand.NewPCG(seed, 1))
 		sizes := dice.Perm(100)
 		assignment := func(n int) [][]partition {
@@ -225,24 +237,38 @@ func TestBoundIsNeverAboveTheOptimum(t *testing.T) {
 			}
 			return [][]partition{all[:3], all[3:]}
 		}
-		s := &start{topics: assignment(dice.IntN(7776))}
+		s, end := &start{topics: assignment(dice.IntN(7776))}, assignment(dice.IntN(7776))
 		for _, rack := range pick(dice, "aaaa", "aabc") {
 			s.brokers = append(s.brokers, brokerStart{rack: string(rack), capacity: 1 << 20})
 		}
-		g, optimum := newGoal(s, assignment(dice.IntN(7776))), math.Inf(1)
+		if seed%3 == 1 {
+			s.brokers[0].small, s.brokers[0].capacity = true, 100
+		}
+		s.brokers[3].dead = seed%3 == 2
+		for s.brokers[3].dead && s.counts(slices.Concat(end...))[3] > 0 {
+			end = assignment(dice.IntN(7776))
+		}
+		g, anyBytes, optimum, canBeEven := newGoal(s, end), newGoal(s, end), math.Inf(1), false
+		anyBytes.limits[2] = slices.Repeat([]interval{{0, 1000}}, 4)
 		for n := range 7776 {
-			if end := assignment(n); g.meets(end) {
-				optimum = min(optimum, float64(s.distance(end)))
+			if other := assignment(n); anyBytes.meets(other) {
+				bytes := s.bytes(other)
+				if canBeEven = canBeEven || 100*slices.Max(bytes) <= 115*slices.Min(bytes); g.meets(other) {
+					optimum = min(optimum, float64(s.distance(other)))
+				}
 			}
 		}
-		bound := g.lowerBound(2*optimum, math.Inf(1))
-		if bound > optimum+1e-6 {
-			t.Errorf("seed %d: the bound is %.2f, but %.0f bytes are enough", seed, bound, optimum)
+		if bound := g.lowerBound(2*optimum + 1); bound > optimum+1e-6 || bound < 0.99*optimum {
+			t.Errorf("seed %d: the bound is %.2f, and the optimum %.0f", seed, bound, optimum)
 		}
-		bounds, optima = bounds+bound, optima+optimum
+		if seed%3 == 0 && g.cannotBeEven() {
+			if proofs++; canBeEven {
+				t.Errorf("seed %d: an even assignment exists", seed)
+			}
+		}
 	}
-	if bounds < optima/2 {
-		t.Errorf("the bounds add up to %.0f, and the optima to %.0f", bounds, optima)
+	if proofs == 0 {
+		t.Error("cannotBeEven was never true")
 	}
 }
 

@@ -73,7 +73,7 @@ func (k *checker) changed(c change) {
 	was, _ := k.s.sharing(from)
 	// Only a replica that must leave may end up in a worse rack, and only if the better ones may have no room.
 	if slices.ContainsFunc(minus(from, to), func(id int32) bool { return k.s.brokers[id].gone() }) {
-		was = max(was, k.fewestPairs(len(to)))
+		was = max(was, k.fewestPairs(len(to), func(id int) bool { return !k.s.brokers[id].small }))
 	}
 	if is, _ := k.s.sharing(to); is > was || len(to) != len(from) {
 		k.failIf(fmt.Errorf("the rack rule breaks: %s moves from %v to %v", name, from, to))
@@ -94,14 +94,14 @@ func (k *checker) changed(c change) {
 	}
 }
 
-// fewestPairs returns how many pairs of n replicas must share a rack, on the brokers that stay and have a large disk.
-func (k *checker) fewestPairs(n int) int {
+// fewestPairs returns how many pairs of n replicas must share a rack, on the brokers that stay and are usable.
+func (k *checker) fewestPairs(n int, usable func(id int) bool) int {
 	var chosen []int32
 	pairs := 0
 	for range n {
 		best, fewest := int32(0), n*n
 		for id, b := range k.s.brokers {
-			if got, _ := k.s.sharing(append(chosen, int32(id))); got < fewest && !b.gone() && !b.small && !slices.Contains(chosen, int32(id)) {
+			if got, _ := k.s.sharing(append(chosen, int32(id))); got < fewest && !b.gone() && usable(id) && !slices.Contains(chosen, int32(id)) {
 				best, fewest = int32(id), got
 			}
 		}
@@ -122,17 +122,38 @@ func (k *checker) checkRoom(broker int32, free int64) {
 	}
 }
 
+// checkPlace checks where a partition ends. It may share a rack only if the broker that would avoid that lacks the room.
+func (k *checker) checkPlace(name string, p partition, bytes []int64) {
+	if slices.ContainsFunc(p.replicas, func(id int32) bool { return k.s.brokers[id].gone() }) {
+		k.failIf(fmt.Errorf("the moves are incomplete: %s is on %v", name, p.replicas))
+	}
+	pairs, _ := k.s.sharing(p.replicas)
+	hasRoom := func(id int) bool {
+		return bytes[id]+p.size <= k.s.brokers[id].capacity/100*89 || slices.Contains(p.replicas, int32(id))
+	}
+	if pairs > k.fewestPairs(len(p.replicas), hasRoom) {
+		k.failIf(fmt.Errorf("the racks are not repaired: %s is on %v", name, p.replicas))
+	}
+}
+
+// racksFill reports whether a broker has only replicas that would share a rack on any other broker. Racks matter more
+// than the limit of a disk.
+func (k *checker) racksFill(broker int) bool {
+	return !slices.ContainsFunc(slices.Concat(k.end...), func(p partition) bool {
+		pairs, _ := k.s.sharing(p.replicas)
+		return p.size > 0 && slices.Contains(p.replicas, int32(broker)) && k.fewestPairs(len(p.replicas), func(id int) bool { return id != broker }) <= pairs
+	})
+}
+
 // checkEnd checks the final state, and returns the ratio of the copied bytes to the lower bound.
 func (k *checker) checkEnd() float64 {
-	tight := slices.ContainsFunc(k.s.brokers, func(b brokerStart) bool { return b.small })
+	bytes := k.s.bytes(k.end)
 	for t, topic := range k.end {
 		for i, p := range topic {
-			if len(k.adding[t][i]) > 0 || !tight && slices.ContainsFunc(p.replicas, func(id int32) bool { return k.s.brokers[id].gone() }) {
+			if len(k.adding[t][i]) > 0 {
 				k.failIf(fmt.Errorf("the moves are incomplete: %s-%d is on %v", topicName(t), i, k.holders[t][i]))
 			}
-			if pairs, _ := k.s.sharing(p.replicas); !tight && pairs > k.fewestPairs(len(p.replicas)) {
-				k.failIf(fmt.Errorf("the racks are not repaired: %s-%d is on %v", topicName(t), i, p.replicas))
-			}
+			k.checkPlace(fmt.Sprint(topicName(t), "-", i), p, bytes)
 		}
 		for _, b := range k.s.brokers {
 			if r := k.s.span(k.s.counts(topic), b.rack); r.high-r.low > 1 {
@@ -140,20 +161,20 @@ func (k *checker) checkEnd() float64 {
 			}
 		}
 	}
-	bytes := k.s.bytes(k.end)
 	for id, b := range k.s.brokers {
-		if bytes[id] > b.capacity/100*81 { // reported sizes are up to 1 % too small
+		if bytes[id] > b.capacity/100*81 && !k.racksFill(id) { // reported sizes are up to 1 % too small
 			k.misses = append(k.misses, fmt.Sprintf("a disk stays full: broker %d has %d of %d bytes", id, bytes[id], b.capacity))
 		}
 	}
-	if r := k.s.span(bytes, "*"); k.s.kind == "fourth" && r.high > 1.15*r.low {
+	if r := k.s.span(bytes, "*"); k.s.kind == "fourth" && r.high > 1.15*r.low && !newGoal(k.s, k.end).cannotBeEven() {
 		k.misses = append(k.misses, fmt.Sprintf("the bytes are uneven: %v", bytes))
 	}
 	if k.moved == 0 {
 		return 1
 	}
 	moved := float64(k.moved)
-	ratio := moved / newGoal(k.s, k.end).lowerBound(moved, moved/1.1)
+	// The search for a bound stops when it has passed the limit, so a ratio just below ratioMax may be much too high.
+	ratio := moved / newGoal(k.s, k.end).lowerBound(moved/ratioMax*1.001)
 	if ratio > ratioMax {
 		k.misses = append(k.misses, fmt.Sprintf("too many bytes: %.2f times the lower bound", ratio))
 	}
