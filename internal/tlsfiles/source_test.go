@@ -92,3 +92,34 @@ func TestACutPKCS12FileIsAnError(t *testing.T) {
 		}
 	}
 }
+
+// FuzzPKCS12 skips the library's checksum, which would stop every changed file before the entries are read.
+func FuzzPKCS12(f *testing.F) {
+	for _, name := range []string{"mixed.p12", "mixed-java8.p12", "openssl.p12", "twokeys.p12", "truststore.p12"} {
+		data, err := os.ReadFile("testdata/" + name)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(data)
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		bags, err := readBags(data, "store-secret")
+		if err != nil {
+			return
+		}
+		trust, keys := &decoder{source: stored("fuzz")}, &decoder{source: stored("fuzz"), wantKey: true}
+		for _, bag := range bags {
+			if trust.addBag(bag) != nil || keys.addBag(bag) != nil {
+				return
+			}
+		}
+		if len(trust.keys) > 0 || slices.Contains(keys.keys, nil) {
+			t.Errorf("the truststore has the keys %v, and the keystore %v", trust.keys, keys.keys)
+		}
+		for _, ca := range trust.certificates {
+			if !slices.ContainsFunc(keys.certificates, ca.Equal) {
+				t.Errorf("%s is trusted, but is no entry of the file", ca.Subject)
+			}
+		}
+	})
+}
