@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -30,6 +31,8 @@ type Container struct {
 	ClusterID string
 	// Users are created at startup, unless they exist.
 	Users []ScramUser
+	// UsersFile, if set, has the passwords of some of the Users. It must be removed when they exist.
+	UsersFile string
 	// InitScripts must run before the nodes start. They can change the configuration.
 	InitScripts []string
 	// Warnings are logged once at startup.
@@ -63,35 +66,59 @@ type containerLoader struct {
 // [*exit.Error].
 func LoadContainer(root string, environ []string) (*Container, error) {
 	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
-	for _, step := range []func() error{
-		l.readMountedFile, l.readVariables, l.resolvePlaceholders, l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
-		l.resolveAddresses, l.resolveDirectories, l.resolveInitScripts, l.resolveCertificates, l.resolveQuorumPort, l.resolveSASL,
-		l.dropUnknown, l.loadRoles,
-	} {
-		if err := step(); err != nil {
-			return nil, err
-		}
+	err := l.run(
+		l.readMounts, l.readMountedFile, l.readVariables, l.resolvePlaceholders, l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
+		l.resolveDirectories, l.applyFormat, l.resolveAddresses, l.resolveInitScripts, l.resolveCertificates, l.resolveQuorumPort,
+		l.resolveSASL, l.adaptValues, l.dropUnknown, l.loadRoles,
+	)
+	if err != nil {
+		return nil, err
 	}
 	return &l.result, nil
+}
+
+func (l *containerLoader) run(steps ...func() error) error {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // LoadRunningContainer is LoadContainer for a health check or another command inside a container. It uses the variables of the
 // running `skiff container`, because a start command may have set more than the engine did. Without that process it uses environ.
 func LoadRunningContainer(root string, environ []string) (*Container, error) {
-	own, _ := os.Stat(root)                                           // nil equals no other root
-	processes, _ := filepath.Glob(filepath.Join(root, "proc/[0-9]*")) // the pattern is valid
-	for _, process := range processes {
-		command, err := os.ReadFile(filepath.Join(process, "cmdline"))
-		if err != nil || !strings.Contains(string(command), "skiff\x00container\x00") {
-			continue
-		}
-		// Containers can share their processes, so the root directory must be the same too.
-		theirs, _ := os.Stat(filepath.Join(process, "root"))
-		if variables, err := os.ReadFile(filepath.Join(process, "environ")); err == nil && os.SameFile(own, theirs) {
+	for _, process := range ownProcesses(root, supervisorCommand) {
+		if variables, err := os.ReadFile(filepath.Join(process, "environ")); err == nil {
 			return LoadContainer(root, strings.Split(string(variables), "\x00"))
 		}
 	}
 	return LoadContainer(root, environ)
+}
+
+// ExpectsNode reports whether a container runs a node or is about to start one. Compose files also use a Kafka image for
+// containers that only run clients.
+func ExpectsNode(root string, environ []string) bool {
+	return (&containerLoader{environ: environ}).hasRoleVariable() || len(ownProcesses(root, startCommand)) > 0
+}
+
+// These match command lines in /proc. startCommand also matches the text of a shell command.
+var (
+	supervisorCommand = regexp.MustCompile(`skiff\x00container\x00`)
+	startCommand      = regexp.MustCompile(`skiff[\x00 ](container|brokerd|quorumd)|/docker/(run|launch)|kafka/run\.sh|kafka-server-start`)
+)
+
+// ownProcesses returns the directories in /proc of the container's processes with a matching command line.
+func ownProcesses(root string, command *regexp.Regexp) []string {
+	own, _ := os.Stat(root)                                           // nil equals no other root
+	processes, _ := filepath.Glob(filepath.Join(root, "proc/[0-9]*")) // the pattern is valid
+	return slices.DeleteFunc(processes, func(process string) bool {
+		line, err := os.ReadFile(filepath.Join(process, "cmdline"))
+		// Containers can share their processes, so the root directory must be the same too, if this user may see it.
+		theirs, hidden := os.Stat(filepath.Join(process, "root"))
+		return err != nil || !command.Match(line) || hidden == nil && !os.SameFile(own, theirs)
+	})
 }
 
 // put overrides earlier settings of the same key.
@@ -124,7 +151,9 @@ func (l *containerLoader) getenv(name string) (value string, ok bool) {
 
 // forBitnami reports whether the variables were written for Bitnami's image.
 func (l *containerLoader) forBitnami() bool {
-	return slices.ContainsFunc(l.environ, func(entry string) bool { return strings.HasPrefix(entry, "KAFKA_CFG_") })
+	return slices.ContainsFunc(l.environ, func(entry string) bool {
+		return strings.HasPrefix(entry, "KAFKA_CFG_") || strings.HasPrefix(entry, "ALLOW_PLAINTEXT_LISTENER=")
+	})
 }
 
 func (l *containerLoader) value(key string) string { return l.settings[key].Value }

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/skiffmq/skiff/internal/exit"
@@ -145,7 +144,13 @@ func (v variable) setting() (s Setting, err error) {
 func (l *containerLoader) readVariables() error {
 	ignored := make(map[string][]string)
 	for _, v := range containerVariables(l.environ) {
+		if strings.HasSuffix(v.suffix, "_ID_COMMAND") || strings.HasSuffix(v.suffix, "_VOTERS_COMMAND") { // the defaults would be another cluster
+			return exit.Usage("export "+strings.TrimSuffix(v.name, "_COMMAND")+" in the start command", "configuration: %s: Skiff runs no command from a variable", v.name)
+		}
 		if suffix, ok := apacheSecrets[v.suffix]; ok {
+			if v.value == "" {
+				continue
+			}
 			v.suffix, v.value = suffix, filepath.Join(l.root, "etc/kafka/secrets", v.value)
 			// Apache's image reads these files only for a listener named SSL. Other setups give the value itself too.
 			if _, direct := l.getenv("KAFKA_" + strings.TrimSuffix(suffix, "_FILE")); direct && !pathExists(v.value) {
@@ -166,7 +171,7 @@ func (l *containerLoader) readVariables() error {
 			return err
 		}
 		// Compose files pass on variables that are not set, and Kafka's images skip these when they are empty.
-		if s.Value != "" || !slices.Contains([]string{"advertised.listeners", "controller.quorum.voters", "cluster.id"}, s.Key) {
+		if s.Value != "" || !needsValue(s.Key) {
 			l.put(s)
 		}
 	}
@@ -175,17 +180,14 @@ func (l *containerLoader) readVariables() error {
 			l.warn(fmt.Sprintf("these variables are ignored because %s: %s", group.reason, strings.Join(names, ", ")))
 		}
 	}
-	l.raiseSmallSizes()
 	return nil
 }
 
-// raiseSmallSizes raises the sizes that Kafka 3 accepts below 1 MiB. Test setups lower them to save disk space.
-func (l *containerLoader) raiseSmallSizes() {
-	const least = 1 << 20
-	for _, key := range []string{"log.segment.bytes", "offsets.topic.segment.bytes", "transaction.state.log.segment.bytes", "log.cleaner.dedupe.buffer.size"} {
-		if n, err := strconv.Atoi(l.value(key)); err == nil && n > 0 && n < least {
-			l.warn(fmt.Sprintf("%s = %d (%s) is raised to the minimum, %d", key, n, l.settings[key].Source, least))
-			l.set(key, strconv.Itoa(least))
-		}
+// needsValue reports whether an empty value of the key can only mean that it is not set.
+func needsValue(name string) bool {
+	key, known := lookupKey(name)
+	if slices.Contains([]string{"advertised.listeners", "controller.quorum.voters", "controller.quorum.bootstrap.servers", "cluster.id"}, name) {
+		return true
 	}
+	return known && !key.kind.ok("") && !protectingKey.MatchString(key.Name) && key.Name != "node.id" && !strings.HasPrefix(name, listenerPrefix)
 }

@@ -7,13 +7,22 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 )
 
+// addressScheme matches the start of CONTROLLER://host:port, which Kafka accepts for an address.
+var addressScheme = regexp.MustCompile(`\w+://`)
+
 // resolveAddresses completes the listeners and determines the voters.
 func (l *containerLoader) resolveAddresses() (err error) {
+	for _, key := range []string{"controller.quorum.voters", "controller.quorum.bootstrap.servers"} {
+		if l.value(key) != "" {
+			l.set(key, addressScheme.ReplaceAllString(l.value(key), ""))
+		}
+	}
 	if l.result.Voters, err = parsePeers(l.value("controller.quorum.voters")); err != nil {
 		return l.invalid("controller.quorum.voters", err.Error(), "write id@host:port,...")
 	}
@@ -111,8 +120,10 @@ func (l *containerLoader) protocol(listener string) string {
 // defaultBrokerListeners returns PLAINTEXT for clients on the host and INTERNAL for other containers. If advertised.listeners
 // uses other names, or the variables were written for Apache's or Confluent's image, it binds the advertised ports as those do.
 func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
-	// Several brokers cannot share localhost:9092, so the brokers of a larger cluster advertise their host names.
-	if l.roles == roleBoth && len(l.result.Voters) <= 1 && len(splitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
+	// Several brokers cannot share localhost:9092, so the brokers of a larger cluster advertise their host names. So do
+	// Bitnami's image, and Debezium's, which gets only the voters.
+	named := slices.ContainsFunc(slices.Collect(maps.Values(l.result.Voters)), func(address string) bool { return !loopback(address) })
+	if _, bitnami := l.getenv("ALLOW_PLAINTEXT_LISTENER"); l.roles == roleBoth && !named && !bitnami && len(l.result.Voters) <= 1 && len(splitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
 		l.setDefault("advertised.listeners", "PLAINTEXT://localhost:9092")
 	}
 	advertised, err := ParseListeners(l.value("advertised.listeners"))
@@ -205,7 +216,7 @@ func (l *containerLoader) addQuorumListener(listeners []Listener) ([]Listener, e
 }
 
 // isOwnAddress reports whether address is on loopback, has this container's host name with or without a domain, or has the short
-// name that it advertises outside Kubernetes. It does not use DNS: the name of a Service can resolve to each
+// name that it advertises or binds outside Kubernetes. It does not use DNS: the name of a Service can resolve to each
 // of several nodes in turn, and each of them would then create its own cluster.
 func (l *containerLoader) isOwnAddress(address string) bool {
 	host, _, err := net.SplitHostPort(address)
@@ -213,7 +224,7 @@ func (l *containerLoader) isOwnAddress(address string) bool {
 		return false // loadRoles reports the invalid address
 	}
 	_, inPod := l.getenv("KUBERNETES_SERVICE_HOST")
-	advertises := slices.ContainsFunc(l.listeners("advertised.listeners"), func(a Listener) bool { return a.Host == host })
+	advertises := slices.ContainsFunc(append(l.listeners("advertised.listeners"), l.listeners("listeners")...), func(a Listener) bool { return a.Host == host })
 	if loopback(address) || advertises && !inPod && !strings.Contains(host, ".") {
 		return true
 	}

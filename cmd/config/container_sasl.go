@@ -53,7 +53,8 @@ type credentials struct {
 
 // resolveSASL gives each mechanism of each SASL listener a value of sasl.jaas.config, unless it has one.
 func (l *containerLoader) resolveSASL() error {
-	if err := l.readInitialUsers(); err != nil {
+	users, _ := l.getenv(initialUsersVariable)
+	if err := l.addUsers(initialUsersVariable, users); err != nil {
 		return err
 	}
 	listeners := slices.DeleteFunc(l.listeners("listeners"), func(each Listener) bool {
@@ -82,8 +83,27 @@ func (l *containerLoader) resolveSASL() error {
 				return err
 			}
 		}
+		l.dropUnusableMechanisms(listener.Name)
 	}
 	return nil
+}
+
+// dropUnusableMechanisms removes PLAIN without users and OAUTHBEARER without signing keys from a listener that has other
+// mechanisms. Files enable all mechanisms and configure one. That admits fewer clients, never more.
+func (l *containerLoader) dropUnusableMechanisms(listener string) {
+	all := l.mechanisms(listener)
+	usable := slices.DeleteFunc(slices.Clone(all), func(mechanism string) bool {
+		const keys = "sasl.oauthbearer.jwks.endpoint.url"
+		if mechanism == sasl.OAuthBearer {
+			return !slices.ContainsFunc(slices.Collect(maps.Keys(l.settings)), func(key string) bool { return strings.HasSuffix(key, keys) })
+		}
+		login, err := sasl.ParseJAAS(l.value(foldKey(scopedKey(listener+"."+mechanism, jaasKey))))
+		return mechanism == sasl.Plain && err == nil && len(login.Passwords()) == 0
+	})
+	if len(usable) > 0 && len(usable) < len(all) {
+		l.set(foldKey(scopedKey(listener, "sasl.enabled.mechanisms")), strings.Join(usable, ","))
+		l.warn("listener " + listener + " offers only " + strings.Join(usable, ", ") + ", because PLAIN needs users and OAUTHBEARER needs signing keys")
+	}
 }
 
 // resolveMissingUsers handles listeners that rely on Bitnami's default user. They get SCRAM, which admits no client until a user
@@ -236,12 +256,12 @@ func (l *containerLoader) readBitnamiUsers(c *credentials) error {
 	return nil
 }
 
-func (l *containerLoader) readInitialUsers() error {
-	text, _ := l.getenv(initialUsersVariable)
+// addUsers adds the users of a text in the format of initialUsersVariable.
+func (l *containerLoader) addUsers(source, text string) error {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		fields := strings.SplitN(strings.TrimRight(line, "\r\n"), " ", 3)
 		if len(fields) < 3 || scramMechanisms[fields[0]] == 0 || slices.Contains(fields, "") {
-			return exit.Usage("write one user a line, such as SCRAM-SHA-512 alice PASSWORD", "configuration: a line of %s is invalid", initialUsersVariable)
+			return exit.Usage("write one user a line, such as SCRAM-SHA-512 alice PASSWORD", "configuration: a line of %s is invalid", source)
 		}
 		l.addUser(fields[0], fields[1], fields[2])
 	}

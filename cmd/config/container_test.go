@@ -20,7 +20,7 @@ import (
 // variable, $NL is a line break.
 func TestContainer(t *testing.T) {
 	t.Parallel()
-	for _, script := range []string{"container", "container_variables", "container_security"} {
+	for _, script := range []string{"container", "container_variables", "container_security", "container_files"} {
 		t.Run(script, func(t *testing.T) { datadriven.RunTest(t, "testdata/"+script+".txt", loadContainerScript) })
 	}
 }
@@ -105,11 +105,37 @@ func TestHealthCheckUsesTheVariablesOfTheRunningContainer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	start("1", "sh\x00-c\x00skiff container\x00", root)
 	start("2", "skiff\x00container\x00", t.TempDir()) // another container of the pod
+	start("4", "sleep\x00infinity\x00", root)
+	if ExpectsNode(root, nil) || !ExpectsNode(root, []string{"KAFKA_PROCESS_ROLES=broker"}) {
+		t.Error("without a start command, only the roles show that a node will run")
+	}
+	start("1", "sh\x00-c\x00skiff container\x00", root)
+	if !ExpectsNode(root, nil) {
+		t.Error("the start command was not found")
+	}
 	expect(7)
 	start("3", "/usr/bin/skiff\x00container\x00--no-init\x00", root)
 	expect(3)
+}
+
+func TestFormatOfAnotherUserIsRefused(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	appendToFile(t, filepath.Join(root, "proc/self/mounts"), "overlay /\n")
+	if err := (Format{Users: []string{"SCRAM-SHA-512 ann pw"}}).Save(root, nil); err != nil {
+		t.Fatal(err)
+	}
+	c, err := LoadContainer(root, nil)
+	if err != nil || len(c.Users) != 1 {
+		t.Fatalf("got %+v, %v; want one user", c, err)
+	}
+	if err := os.Chown(c.UsersFile, 54321, -1); err != nil {
+		t.Skipf("only root can give a file away: %v", err)
+	}
+	if _, err := LoadContainer(root, nil); err == nil || !strings.Contains(err.Error(), "belongs to user 54321") {
+		t.Errorf("got %v, want a refusal", err)
+	}
 }
 
 // A keystore for Kafka names no node. The quorum would refuse it, unless its subject is a super user.

@@ -24,6 +24,18 @@ var protectingKey = regexp.MustCompile(`^((ssl|sasl|tls|security|authorizer|crea
 // typoEditsMax is the largest edit distance that counts as a typo. Two edits cover swapped letters.
 const typoEditsMax = 2
 
+// weakestValue returns the value with which a protecting key protects nothing, or "". A misspelt key with that value is widely
+// copied, such as KAFKA_OFFSET_TOPIC_REPLICATION_FACTOR=1, and ignoring it removes no protection.
+func weakestValue(key string) string {
+	if strings.HasSuffix(key, ".replication.factor") || strings.HasSuffix(key, ".min.isr") {
+		return "1"
+	}
+	return map[string]string{
+		"min.insync.replicas": "1", "delete.topic.enable": "true", "unclean.leader.election.enable": "true",
+		"allow.everyone.if.no.acl.found": "true", "ssl.client.auth": "none",
+	}[key]
+}
+
 // misspeltProtection returns the protecting key that an unknown setting is close to, or "".
 func misspeltProtection(s Setting) string {
 	name := strings.TrimSuffix(s.Key, secretFileSuffix)
@@ -37,8 +49,7 @@ func misspeltProtection(s Setting) string {
 		candidates = append(candidates, p.key)
 	}
 	for _, k := range keys {
-		// KAFKA_DELETE_TOPICS_ENABLE=true is widely copied, and asks for no protection.
-		if protectingKey.MatchString(k.Name) && (k.Name != "delete.topic.enable" || !strings.EqualFold(s.Value, "true")) {
+		if protectingKey.MatchString(k.Name) {
 			candidates = append(candidates, k.Name)
 		}
 	}
@@ -53,6 +64,18 @@ func misspeltProtection(s Setting) string {
 		}
 	}
 	return ""
+}
+
+// losesNothing reports whether the cluster is as protected without a misspelt setting of key as with it.
+func (l *containerLoader) losesNothing(key, value string) bool {
+	if key == "listener.security.protocol.map" {
+		return strings.Contains(value, "PLAINTEXT") && !strings.Contains(value, "SSL") && !strings.Contains(value, "SASL")
+	}
+	current, given := l.settings[key]
+	if known, ok := keysByName[key]; ok && !given && !strings.HasPrefix(key, "log.retention.") { // the unit may be another
+		current.Value = known.Default
+	}
+	return value != "" && (strings.EqualFold(value, weakestValue(key)) || value == current.Value)
 }
 
 // dropUnknown removes the settings that Kafka would ignore too, and lists them in a warning. Real files carry client keys, topic
@@ -70,7 +93,7 @@ func (l *containerLoader) dropUnknown() error {
 		case s.Source.Kind == SourceFile && base64Line.MatchString(name): // it may be part of a private key, and must not be printed
 			continue
 		default:
-			if key := misspeltProtection(s); key != "" && !strings.EqualFold(l.value(unenforced), "accept") {
+			if key := misspeltProtection(s); key != "" && !l.losesNothing(key, s.Value) && !strings.EqualFold(l.value(unenforced), "accept") {
 				return exit.Usage("did you mean "+key+"? Correct or remove it",
 					"configuration: unknown key %q (%s) is close to a key that protects the cluster", name, s.Source)
 			}

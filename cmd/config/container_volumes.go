@@ -20,49 +20,12 @@ const ownDirectory = "/var/lib/skiff"
 // The directories in which the images of Confluent, Bitnami and Skiff keep data.
 var dataDirectories = []string{"/var/lib/kafka/data", "/bitnami/kafka/data", ownDirectory}
 
-// The directories in which Kafka itself keeps data by default. They count only if a writable volume is mounted exactly there.
-var temporaryDirectories = []string{"/tmp/kafka-logs", "/tmp/kraft-combined-logs"}
-
-// The directories in which the images of Apache and Bitnami look for server.properties.
-var configDirectories = []string{"/mnt/shared/config", "/bitnami/kafka/config", "/opt/bitnami/kafka/config"}
+// The directories in which Kafka itself and Debezium's image keep data by default. They count only if a writable volume is mounted exactly there.
+var temporaryDirectories = []string{"/tmp/kafka-logs", "/tmp/kraft-combined-logs", "/kafka/data"}
 
 func pathExists(elem ...string) bool {
 	_, err := os.Stat(filepath.Join(elem...))
 	return err == nil
-}
-
-// readMountedFile reads the first server.properties. Container engines create an empty directory for a mistyped host path, and the
-// defaults would then start a new, empty cluster (KAFKA-17953). So a mount without the file is an error, unless variables
-// describe the node.
-func (l *containerLoader) readMountedFile() error {
-	mounts, err := os.ReadFile(filepath.Join(l.root, "proc/self/mounts"))
-	if err != nil {
-		return exit.Failed("outside a Linux container, use `skiff up`", "list the volumes: %v", err)
-	}
-	for line := range strings.Lines(string(mounts)) {
-		if fields := strings.Fields(line); len(fields) > 1 {
-			l.mounts = append(l.mounts, fields[1])
-		}
-	}
-	hasRoles := slices.ContainsFunc(containerVariables(l.environ), func(v variable) bool { return v.suffix == "PROCESS_ROLES" })
-	for _, dir := range configDirectories {
-		path := filepath.Join(l.root, dir, "server.properties")
-		_, err := os.Lstat(path)
-		switch {
-		case !errors.Is(err, fs.ErrNotExist):
-			settings, err := readFile(path)
-			for _, s := range settings {
-				l.put(s)
-			}
-			return err
-		case !slices.Contains(l.mounts, dir):
-		case hasRoles:
-			l.warn(dir + " is mounted but has no server.properties, so only variables configure the node")
-		default:
-			return exit.Usage("check the host path of the mount, or remove the mount", "%s is mounted but has no server.properties", dir)
-		}
-	}
-	return nil
 }
 
 // defaultDirectory returns the default of log.dirs.
@@ -74,9 +37,15 @@ func (l *containerLoader) defaultDirectory() string {
 		}
 	}
 	for _, dir := range dataDirectories {
-		if dir != ownDirectory && l.onVolume(dir) {
+		if dir == ownDirectory || !l.onVolume(dir) {
+			continue
+		}
+		// Apache's image never writes there, so its users mount host directories that belong to root. Only a directory
+		// that is known to be empty can be passed over.
+		if entries, err := os.ReadDir(filepath.Join(l.root, dir)); err != nil || len(entries) > 0 || l.forBitnami() || writable(filepath.Join(l.root, dir)) {
 			return dir
 		}
+		l.warn(fmt.Sprintf("the volume at %s gets no data, because user %d cannot write to it; change its owner before you store records", dir, os.Geteuid()))
 	}
 	for _, dir := range temporaryDirectories {
 		if slices.Contains(l.mounts, dir) && writable(filepath.Join(l.root, dir)) {
@@ -93,7 +62,9 @@ func (l *containerLoader) resolveDirectories() error {
 		l.warn(fmt.Sprintf("log.dirs = %s (%s) is not on a volume and cannot be created, so %s is used", dir, l.settings["log.dirs"].Source, l.defaultDirectory()))
 		delete(l.settings, "log.dirs")
 	}
-	l.setDefault("log.dirs", l.defaultDirectory())
+	if l.value("log.dirs") == "" {
+		l.set("log.dirs", l.defaultDirectory())
+	}
 
 	for _, dir := range splitList(l.value("log.dirs") + "," + l.value("metadata.log.dir")) {
 		if pathExists(l.root, dir, "meta.properties") {

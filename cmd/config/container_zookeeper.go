@@ -24,10 +24,12 @@ func (l *containerLoader) resolveZooKeeper() error {
 		delete(l.settings, "node.id")
 	}
 	text, _ := l.getenv(singleBrokerVariable)
-	if single, _ := strconv.ParseBool(text); !single && l.value("controller.quorum.voters") == "" {
+	hasQuorum := l.value("controller.quorum.voters") != "" || l.value("process.roles") != "" && l.value("controller.quorum.bootstrap.servers") != ""
+	if single, _ := strconv.ParseBool(text); !single && !hasQuorum {
 		return l.invalid("zookeeper.connect", "Skiff does not use ZooKeeper", fmt.Sprintf(
 			"if this is the only broker, set %s=true. For several brokers, set KAFKA_NODE_ID=%s (another id on each), "+
-				"KAFKA_PROCESS_ROLES=broker,controller and KAFKA_CONTROLLER_QUORUM_VOTERS=1@HOST1:29093,2@HOST2:29093,3@HOST3:29093 (the same on each)",
+				"KAFKA_PROCESS_ROLES=broker,controller and KAFKA_CONTROLLER_QUORUM_VOTERS=1@HOST1:29093,2@HOST2:29093,3@HOST3:29093 (the same on each). "+
+				"Protect that port with KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=...,CONTROLLER:SSL and the certificates of `skiff pki create`, unless you trust the network",
 			singleBrokerVariable, cmp.Or(l.value("node.id"), "1")))
 	}
 	// Kafka before 3.0 had two keys for the advertised address.

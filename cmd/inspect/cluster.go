@@ -51,6 +51,8 @@ type Config struct {
 	LocalFixes func(context.Context) LocalFixes
 	// Dial replaces TCP in tests.
 	Dial tlsfiles.DialFunc
+	// Redirects maps advertised addresses of brokers to the addresses to connect to instead.
+	Redirects map[string]string
 }
 
 // Result is a value with warnings, for example that it may be stale. A call that fails can return warnings too.
@@ -208,11 +210,16 @@ func (cfg Config) DialBrokers(servers []string, overrides ...kgo.Opt) (*kgo.Clie
 	if cfg.Credentials.BrokerTLS != nil {
 		dial = cfg.Credentials.BrokerTLS.Dial
 	}
+	if dial == nil && cfg.Redirects != nil {
+		dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+	}
 	if dial != nil {
 		options = append(options, kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, hungAfter)
 			defer cancel()
-			return dial(ctx, address)
+			return dial(ctx, cmp.Or(cfg.Redirects[address], address))
 		}))
 	}
 	cl, err := kgo.NewClient(append(options, overrides...)...)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -67,6 +68,7 @@ func (c *Container) Run(ctx, abort context.Context) (err error) {
 	if c.quorumTLS, err = QuorumTLS(c.Config); err != nil {
 		return err
 	}
+	c.awaitOwnNames(ctx, net.DefaultResolver.LookupHost)
 	c.starter, c.exits = NewStarter(), make(chan os.Signal, 1)
 	defer c.starter.Close()
 	signal.Notify(c.exits, syscall.SIGCHLD)

@@ -32,6 +32,29 @@ func QuorumTLS(c *config.Container) (*tlsfiles.Store, error) {
 	return daemon.OpenTLS(*settings, nil)
 }
 
+// awaitOwnNames waits up to waitLogInterval until the host names of the listeners resolve. An engine can register a name just
+// after it has started the container, which the slow start of a JVM hides. The node reports a name that is still unknown.
+func (c *Container) awaitOwnNames(ctx context.Context, lookup config.LookupFunc) {
+	ctx, cancel := context.WithTimeout(ctx, waitLogInterval)
+	defer cancel()
+	var listeners []config.Listener
+	if c.Config.Quorum != nil {
+		listeners = append(listeners, c.Config.Quorum.Listener)
+	}
+	if c.Config.Broker != nil {
+		listeners = append(listeners, c.Config.Broker.Listeners...)
+	}
+	for _, l := range listeners {
+		for l.Host != "" {
+			attempt, stop := context.WithTimeout(ctx, 2*time.Second) // the query can be lost
+			_, err := lookup(attempt, l.Host)
+			if stop(); err == nil || !sleep.For(ctx, time.Second/2) {
+				break
+			}
+		}
+	}
+}
+
 // returningBroker identifies this container's broker if it already belongs to the configured cluster. Otherwise it returns nil.
 func (c *Container) returningBroker() *quorumv1.BrokerPosition {
 	if c.Config.Broker == nil {
@@ -87,7 +110,8 @@ func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter,
 	case errors.As(err, &refused):
 		c.Logger.Warn("quorum initialisation skipped", "reason", refused.Cause, "fix", refused.Fix)
 	case err != nil:
-		c.Logger.Warn("could not confirm that all voters are initialised, retrying", "error", err)
+		c.Logger.Warn("could not confirm that all voters are initialised, retrying", "error", err,
+			"fix", "a new quorum needs all voters, not a majority: start them together, without a depends_on that waits for a broker, or remove unused ones from controller.quorum.voters")
 		return false
 	default:
 		c.Logger.Info("quorum initialised", "cluster_id", result.ClusterID, "voters", len(voters))

@@ -39,15 +39,12 @@ func (c *call) belt(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return c.askBootstrap(ctx, cfg, func(ctx context.Context, server *kgo.Broker) error { return hasBrokers(ctx, server, brokers) })
-	case verb == "wait" && count == 3 && timed:
-		return await(ctx, timeout, func(ctx context.Context) error {
-			conn, err := c.connect(ctx, net.JoinHostPort(first, second), 0)
-			if err != nil {
-				return err
-			}
-			return conn.Close()
+		return c.askBootstrap(ctx, cfg, func(ctx context.Context, server *kgo.Broker) error {
+			_, err := liveBrokers(ctx, server, brokers)
+			return err
 		})
+	case verb == "wait" && count == 3 && timed:
+		return await(ctx, timeout, func(ctx context.Context) error { return c.probe(ctx, net.JoinHostPort(first, second)) })
 	case readyPaths[verb] != "" && count == 3 && timed:
 		return await(ctx, timeout, func(ctx context.Context) error {
 			return get(ctx, "http://"+net.JoinHostPort(first, second)+readyPaths[verb])
@@ -69,6 +66,29 @@ func (c *call) belt(ctx context.Context) error {
 	}
 	return exit.Failed("use kafka-ready -b SERVERS BROKERS SECONDS; wait, sr-ready, kr-ready or connect-ready HOST PORT SECONDS; http-ready URL SECONDS; "+
 		"ensure VARIABLE; path PATH writable; or `skiff health`", "Skiff's image does not have the command %q", strings.Join(c.flags.Args(), " "))
+}
+
+// waitForPort is Bitnami's wait-for-port.
+func (c *call) waitForPort(ctx context.Context) error {
+	host := c.flags.StringP("host", "h", "localhost", "`NAME` or address of the host")
+	state := c.flags.StringP("state", "s", "inuse", "only inuse")
+	seconds := c.flags.IntP("timeout", "t", 30, "give up after `SECONDS`")
+	if err := c.parse(); err != nil {
+		return err
+	}
+	if *state != "inuse" || c.flags.NArg() != 1 {
+		return c.unsupported("want wait-for-port [--host HOST] [--state inuse] [--timeout SECONDS] PORT")
+	}
+	return await(ctx, time.Duration(*seconds)*time.Second, func(ctx context.Context) error { return c.probe(ctx, net.JoinHostPort(*host, c.flags.Arg(0))) })
+}
+
+// probe fails unless a port accepts a connection.
+func (c *call) probe(ctx context.Context, address string) error {
+	conn, err := c.connect(ctx, address, 0)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 // await repeats attempt until it succeeds.

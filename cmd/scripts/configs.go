@@ -113,6 +113,7 @@ func splitConfigs(into map[string]string, list string) error {
 
 func (k *configsCall) alterConfigs(ctx context.Context, admin *inspect.Admin) error {
 	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: configResources[k.types[0]], ResourceName: k.names[0]}
+	k.raiseSegmentBytes(k.set)
 	for _, key := range sortedKeys(k.set) {
 		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(k.set[key])})
 	}

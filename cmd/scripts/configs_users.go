@@ -36,18 +36,22 @@ func (k *configsCall) alterQuotas(ctx context.Context, admin *inspect.Admin) err
 			entry.Entity[i].Name = &k.names[i]
 		}
 	}
+	var mechanisms []string
 	for _, key := range slices.Concat(sortedKeys(k.set), k.unset) {
 		value, set := k.set[key]
 		number, err := strconv.ParseFloat(value, 64)
 		switch {
 		case scramMechanisms[key] != 0 && slices.Equal(k.types, []string{"user"}):
-			if err := k.alterCredential(ctx, admin, key); err != nil {
-				return err
-			}
-		case set && err != nil:
-			return exit.Failed("`skiff quota set --help` lists the quotas", "the value of %s is not a number", key)
+			mechanisms = append(mechanisms, key)
+		case set && err != nil: // the key may be the rest of a password with a comma
+			return exit.Failed("write a credential as SCRAM-SHA-512=[password=PASSWORD]; `skiff quota set --help` lists the quotas", "the value of a quota is not a number")
 		default:
 			entry.Ops = append(entry.Ops, kadm.AlterClientQuotaOp{Key: key, Value: number, Remove: !set})
+		}
+	}
+	for _, mechanism := range mechanisms {
+		if err := k.alterCredential(ctx, admin, mechanism); err != nil {
+			return err
 		}
 	}
 	if len(entry.Ops) == 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"regexp"
 	"strconv"
 	"strings"
@@ -24,6 +25,8 @@ const (
 	// defaultTimeout is Kafka's default.api.timeout.ms. Init containers rely on it to wait for a broker that is starting.
 	defaultTimeout = time.Minute
 	retryPause     = 200 * time.Millisecond
+	// probeTimeout is well below the 5 s that health checks commonly allow.
+	probeTimeout = time.Second
 )
 
 // listenerName matches the start of PLAINTEXT://host:port, which Java's clients accept as a bootstrap server.
@@ -89,8 +92,16 @@ func (c *call) withAdmin(ctx context.Context, to *connection, do func(context.Co
 	if err != nil {
 		return err
 	}
-	if err := c.askBootstrap(ctx, cfg, func(ctx context.Context, server *kgo.Broker) error { return hasBrokers(ctx, server, 1) }); err != nil {
+	var brokers []kmsg.MetadataResponseBroker
+	err = c.askBootstrap(ctx, cfg, func(ctx context.Context, server *kgo.Broker) (err error) {
+		brokers, err = liveBrokers(ctx, server, 1)
 		return err
+	})
+	if err != nil {
+		return err
+	}
+	if len(brokers) == 1 && len(cfg.Brokers) == 1 {
+		cfg.Redirects = c.bypassUnreachable(ctx, net.JoinHostPort(brokers[0].Host, fmt.Sprint(brokers[0].Port)), cfg.Brokers[0])
 	}
 	cluster := inspect.New(cfg)
 	defer cluster.Close()
@@ -101,6 +112,21 @@ func (c *call) withAdmin(ctx context.Context, to *connection, do func(context.Co
 		c.warn(warning)
 	}
 	return err
+}
+
+// bypassUnreachable returns the redirects for a cluster with one broker. Compose files advertise addresses that only their
+// author's machine resolves, such as host.docker.internal. The bootstrap server is the same broker.
+func (c *call) bypassUnreachable(ctx context.Context, advertised, bootstrap string) map[string]string {
+	if advertised == bootstrap {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if c.probe(ctx, advertised) == nil {
+		return nil
+	}
+	c.warn(fmt.Sprintf("using %s, because the advertised address %s is unreachable from here; other clients fail until you correct advertised.listeners", bootstrap, advertised))
+	return map[string]string{advertised: bootstrap}
 }
 
 // askBootstrap calls ask with each bootstrap server in turn, until it succeeds. It uses no advertised address, which a
@@ -131,15 +157,18 @@ func (c *call) askBootstrap(ctx context.Context, cfg inspect.Config, ask func(co
 	return refusal(err, "")
 }
 
-// hasBrokers fails unless a server lists a number of live brokers.
-func hasBrokers(ctx context.Context, server kmsg.Requestor, want int) error {
+// liveBrokers returns the brokers that a server lists. It fails if they are fewer than want.
+func liveBrokers(ctx context.Context, server kmsg.Requestor, want int) ([]kmsg.MetadataResponseBroker, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{} // nil would list all
 	resp, err := req.RequestWith(ctx, server)
-	if err == nil && len(resp.Brokers) < want {
-		return fmt.Errorf("the cluster has %d live brokers, want %d", len(resp.Brokers), want)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	if len(resp.Brokers) < want {
+		return nil, fmt.Errorf("the cluster has %d live brokers, want %d", len(resp.Brokers), want)
+	}
+	return resp.Brokers, nil
 }
 
 // isTemporary reports whether an error can go away. A wrong password cannot.

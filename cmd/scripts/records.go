@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,9 @@ import (
 	"github.com/skiffmq/skiff/cmd/inspect/records"
 	"github.com/skiffmq/skiff/cmd/pipe"
 )
+
+// plainText matches the values of --property that ask for what the scripts do anyway.
+var plainText = regexp.MustCompile(`^((key|value)\.(de)?serializer=.*\.(String|ByteArray)(Des|S)erializer|[\w.]+=false)$`)
 
 // consoleCall holds what kafka-console-producer and kafka-console-consumer share.
 type consoleCall struct {
@@ -47,8 +51,8 @@ func (c *call) parseConsole(kind string, formatKeys ...string) (*consoleCall, er
 	if err := pairs(k.format, *format); err != nil {
 		return nil, err
 	}
-	for key := range k.format {
-		if !slices.Contains(formatKeys, key) {
+	for key, value := range k.format {
+		if !slices.Contains(formatKeys, key) && !plainText.MatchString(key+"="+value) {
 			return nil, c.unsupported("unknown --property %s", key)
 		}
 	}

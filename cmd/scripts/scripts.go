@@ -1,5 +1,5 @@
 // Package scripts provides the programs that health checks, start commands and init containers expect in a Kafka image:
-// Kafka's scripts, Confluent's cub, dub and ub, and nc (ADR 0130). The image links these names to the skiff binary.
+// Kafka's scripts, Confluent's cub, dub and ub, Bitnami's wait-for-port, nc and grep -P (ADR 0130). The image links these names to the skiff binary.
 //
 // Other people's shell scripts parse the output, so results have the format of Kafka 4.4. Each failure exits with 1.
 // Only the options that such scripts commonly use exist. The skiff command line is the complete tool.
@@ -51,6 +51,9 @@ var scripts = map[string]script{
 	"dub":                       {(*call).belt, "skiff health"},
 	"ub":                        {(*call).belt, "skiff health"},
 	"nc":                        {(*call).netcat, "busybox nc"},
+	"ncat":                      {(*call).netcat, "busybox nc"},
+	"wait-for-port":             {(*call).waitForPort, "nc -z"},
+	"perl-grep":                 {(*call).perlGrep, "grep -E"},
 	"kafka-delegation-tokens":   {nil, "skiff token"},
 	"kafka-delete-records":      {nil, "skiff topic trim"},
 	"kafka-dump-log":            {nil, "skiff log dump"},
@@ -108,12 +111,15 @@ func Run(ctx context.Context, p Process) (code int, found bool) {
 // parse parses the options. It returns pflag.ErrHelp after --help and --version.
 func (c *call) parse() error {
 	args := slices.Clone(c.Args[1:])
-	for i, arg := range args { // Kafka also accepts -topic
-		if name, _, _ := strings.Cut(arg, "="); strings.HasPrefix(name, "-") && c.flags.Lookup(name[1:]) != nil {
+	version := c.flags.Bool("version", false, "print the version of Kafka that this program follows")
+	for i, arg := range args {
+		name, _, _ := strings.Cut(arg, "=")
+		if len(name) > 2 && name[0] == '-' && c.flags.Lookup(name[1:]) != nil { // Kafka also accepts -topic
 			args[i] = "-" + arg
+		} else if short, long := strings.CutPrefix(name, "--"); long && short != "" {
+			args[i] = "--" + c.expand(short) + arg[len(name):]
 		}
 	}
-	version := c.flags.Bool("version", false, "print the version of Kafka that this program follows")
 	c.flags.Usage = func() {
 		c.printf("%s in Skiff's image has these options. `%s --help` shows the complete tool.\n%s", c.name, c.instead, c.flags.FlagUsages())
 	}
@@ -121,7 +127,11 @@ func (c *call) parse() error {
 		if kind := f.Value.Type(); f.Changed && (kind == "string" || strings.HasPrefix(kind, "int")) && f.Value.String() != value {
 			return fmt.Errorf("--%s takes one value, but has several", f.Name)
 		}
-		return c.flags.Set(f.Name, value)
+		err := c.flags.Set(f.Name, value)
+		if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok { // its text has the value, which may be a password
+			return fmt.Errorf("--%s: %w", f.Name, invalid.Unwrap())
+		}
+		return err
 	})
 	switch {
 	case errors.Is(err, pflag.ErrHelp):
@@ -133,6 +143,21 @@ func (c *call) parse() error {
 		return pflag.ErrHelp
 	}
 	return nil
+}
+
+// expand returns the only option that starts with prefix, or else prefix. Kafka's scripts accept such abbreviations, so
+// --partition 3 and --if-not-exist are widely copied.
+func (c *call) expand(prefix string) string {
+	var names []string
+	c.flags.VisitAll(func(f *pflag.Flag) {
+		if strings.HasPrefix(f.Name, prefix) {
+			names = append(names, f.Name)
+		}
+	})
+	if len(names) != 1 || c.flags.Lookup(prefix) != nil {
+		return prefix
+	}
+	return names[0]
 }
 
 // actions adds options of which a command line needs exactly one. The result parses the options, and returns that one.
@@ -185,10 +210,10 @@ func (c *call) getenv(name string) (value string) {
 
 // pairs parses arguments of the form key=value into a map. A later value replaces an earlier one.
 func pairs(into map[string]string, args []string) error {
-	for _, arg := range args {
+	for i, arg := range args {
 		key, value, found := strings.Cut(arg, "=")
-		if !found {
-			return exit.Failed("write key=value", "%q has no value", arg)
+		if !found { // it may be a password
+			return exit.Failed("write key=value", "setting %d of %d has no =", i+1, len(args))
 		}
 		into[strings.TrimSpace(key)] = value
 	}

@@ -1,7 +1,10 @@
 package scripts
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -144,6 +147,23 @@ func TestAMovingPartitionIsNotUnderReplicated(t *testing.T) {
 		}
 		if out := s.run("kafka-topics @b --describe --under-replicated-partitions", ""); strings.Contains(out, "Partition: 0") || !strings.Contains(out, "Partition: 1") {
 			t.Errorf("want only partition 1:\n%s", out)
+		}
+	})
+}
+
+// The broker advertises b1, which this client cannot reach.
+func TestScriptsUseTheBootstrapAddressOfTheOnlyBroker(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, s shell, _ *brokerdtest.Cluster) {
+		dial := s.dial
+		s.dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address != "kafka:9092" {
+				return nil, errors.New("no such host")
+			}
+			return dial(ctx, "b1:9092")
+		}
+		out := s.run("kafka-topics --bootstrap-server kafka:9092 --create --topic t", "")
+		if !strings.HasPrefix(out, "Created topic t.") || !strings.Contains(out, "b1:9092 is unreachable") || strings.Contains(out, "exit") {
+			t.Error(out)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -17,8 +18,6 @@ import (
 const (
 	// readyMessage has the two lines of Kafka's log that Testcontainers and shell scripts wait for.
 	readyMessage = "Kafka Server started: Transitioning from RECOVERY to RUNNING"
-	// imageMark is in the properties files of the image. Other images write the variables into those files at startup.
-	imageMark = "# KAFKA_* variables override this file."
 	// keyPrefix has the highest precedence of the prefixes for which an unknown key is only a warning, as in Kafka.
 	keyPrefix = "KAFKA_CFG_"
 )
@@ -34,12 +33,20 @@ var placeholders = []string{
 	"controller.quorum.voters=1@localhost:9093", "controller.quorum.bootstrap.servers=localhost:9093", "inter.broker.listener.name=PLAINTEXT", "log.level=info",
 }
 
+// generatedFiles are the files that the images of Confluent, Apache and Bitnami write at startup.
+var generatedFiles = []string{config.GeneratedFile, "/opt/kafka/config/server.properties", "/opt/bitnami/kafka/config/server.properties"}
+
 // variables is the environment for `skiff container`.
 type variables map[string]string
 
 func variableOf(key string) string { return keyToVariable.Replace(strings.ToUpper(key)) }
 
 func (v variables) set(key, value string) { v[keyPrefix+variableOf(key)] = escapeValue.Replace(value) }
+
+func (v variables) has(name string) bool {
+	_, ok := v[name]
+	return ok
+}
 
 func (v variables) get(key string) string {
 	return cmp.Or(v["SKIFF_"+variableOf(key)], v[keyPrefix+variableOf(key)], v["KAFKA_"+variableOf(key)])
@@ -66,8 +73,14 @@ func (c *call) serverStart(context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.applyFormat(v); err != nil {
-		return err
+	var dropped []string
+	for _, entry := range c.Environ {
+		if name, _, _ := strings.Cut(entry, "="); !v.has(name) {
+			dropped = append(dropped, name)
+		}
+	}
+	if dropped != nil {
+		c.warn("as in Kafka, only " + c.flags.Arg(0) + " configures the node, and these variables are ignored: " + strings.Join(dropped, ", "))
 	}
 	if c.start != nil {
 		return c.start(v.environ())
@@ -86,15 +99,16 @@ func (c *call) serverStart(context.Context) error {
 // serverVariables converts a properties file and overrides to variables. Kafka's server reads no variables. So they
 // apply only to a file of the image, and not to a file that the user wrote.
 func (c *call) serverVariables(path string, overrides []string) (variables, error) {
-	settings, err := config.ReadProperties(path)
-	if err != nil {
+	name := strings.TrimPrefix(path, c.root)
+	content, err := os.ReadFile(path)
+	v, settings := variables{config.StartFileVariable: name}, map[string]string{}
+	marked := bytes.Contains(content, []byte(config.ImageMark))
+	ofImage := marked || name == config.GeneratedFile
+	if errors.Is(err, os.ErrNotExist) && slices.Contains(generatedFiles, name) && c.getenv("KAFKA_PROCESS_ROLES")+c.getenv("KAFKA_CFG_PROCESS_ROLES") != "" {
+		ofImage = true // a mount hides the image's file, and the other image would have written it there
+	} else if settings, err = config.ReadProperties(path); err != nil {
 		return nil, exit.Failed("pass the path of a readable properties file", "%w", err)
 	}
-	content, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	v, ofImage := variables{}, bytes.Contains(content, []byte(imageMark))
 	for _, entry := range c.Environ {
 		name, value, _ := strings.Cut(entry, "=")
 		// KAFKA_OPTS can name a JAAS file, and the file can refer to a variable through a config provider.
@@ -103,7 +117,7 @@ func (c *call) serverVariables(path string, overrides []string) (variables, erro
 		}
 	}
 	for key, value := range settings {
-		if !ofImage || v.get(key) == "" && !slices.Contains(placeholders, key+"="+value) {
+		if !ofImage || v.get(key) == "" && !(marked && slices.Contains(placeholders, key+"="+value)) {
 			v.set(key, value)
 		}
 	}
@@ -115,22 +129,4 @@ func (c *call) serverVariables(path string, overrides []string) (variables, erro
 		v.set(key, value)
 	}
 	return v, nil
-}
-
-// soleVoter returns this node as a value of controller.quorum.voters, with the address that Kafka's --standalone uses.
-func (v variables) soleVoter() (string, error) {
-	name, _, _ := strings.Cut(strings.ToUpper(v.get("controller.listener.names")), ",")
-	for _, key := range []string{"advertised.listeners", "listeners"} {
-		listeners, err := config.ParseListeners(v.get(key))
-		if err != nil {
-			return "", exit.Failed("write NAME://host:port", "%s: %w", key, err)
-		}
-		if i := slices.IndexFunc(listeners, func(l config.Listener) bool { return l.Name == name }); i >= 0 {
-			if l := &listeners[i]; l.Host == "" || l.Host == "0.0.0.0" {
-				l.Host, err = os.Hostname()
-			}
-			return v.get("node.id") + "@" + listeners[i].Address(), err
-		}
-	}
-	return "", exit.Failed("add it to listeners", "--standalone needs the address of the controller's listener %q", name)
 }

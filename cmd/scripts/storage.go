@@ -5,10 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/json"
-	"errors"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/skiffmq/skiff/brokerd"
@@ -16,24 +13,13 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// formatFile passes a format to kafka-server-start. It has passwords, so it is in memory. Every container can write there.
-const formatFile = "/dev/shm/skiff-format.json"
-
-// format holds the options of `kafka-storage format` that affect a new cluster.
-type format struct {
-	Standalone bool
-	Voters     string
-	// Users are lines of SKIFF_INITIAL_USERS.
-	Users []string
-}
-
-// storage is kafka-storage. It changes no data directory, because a node prepares its own at the first start.
+// storage is kafka-storage. It only stores its options, because a node prepares its directories at the first start.
 func (c *call) storage(context.Context) error {
-	var f format
+	var f config.Format
 	file := c.flags.StringP("config", "c", "", "the node's properties `FILE`")
 	id := c.flags.StringP("cluster-id", "t", "", "has no effect; the variable CLUSTER_ID sets the `ID`")
 	users := c.flags.StringArrayP("add-scram", "S", nil, "create a user: `SCRAM-SHA-512=[name=NAME,password=PASSWORD]` (repeatable)")
-	c.flags.BoolVarP(&f.Standalone, "standalone", "s", false, "make this node the only voter")
+	standalone := c.flags.BoolP("standalone", "s", false, "make this node the only voter")
 	c.flags.StringVarP(&f.Voters, "initial-controllers", "I", "", "the `VOTERS`, as id@host:port:directory,...")
 	c.flags.BoolP("no-initial-controllers", "N", false, "join an existing quorum")
 	c.flags.BoolP("ignore-formatted", "g", false, "accepted; existing data is always kept")
@@ -55,7 +41,10 @@ func (c *call) storage(context.Context) error {
 		if *release != "" || len(*features) > 0 {
 			c.warn("--release-version and --feature have no effect; `skiff feature list` shows the levels")
 		}
-		return c.saveFormat(f, *users)
+		if *standalone {
+			f.Voters = config.Standalone
+		}
+		return c.saveFormat(*file, f, *users)
 	default:
 		return c.unsupported("the subcommand is %q, want random-uuid, format or info", subcommand)
 	}
@@ -69,7 +58,7 @@ func randomUUID() string {
 	return base64.RawURLEncoding.EncodeToString(id)
 }
 
-func (c *call) saveFormat(f format, users []string) error {
+func (c *call) saveFormat(file string, f config.Format, users []string) error {
 	for _, user := range users {
 		mechanism, list, _ := strings.Cut(strings.Trim(user, `"' `), "=")
 		fields := map[string]string{}
@@ -83,38 +72,16 @@ func (c *call) saveFormat(f format, users []string) error {
 		}
 		f.Users = append(f.Users, mechanism+" "+name+" "+password)
 	}
-	if f.Standalone || f.Voters != "" || len(f.Users) > 0 {
-		data, err := json.Marshal(f)
-		if err := cmp.Or(err, os.WriteFile(filepath.Join(c.root, formatFile), data, 0o600)); err != nil {
+	if f.Voters != "" || len(f.Users) > 0 {
+		v, err := c.serverVariables(file, nil)
+		if err != nil {
+			return err
+		}
+		if err := f.Save(cmp.Or(c.root, "/"), v.environ()); err != nil {
 			return err
 		}
 	}
-	c.printf("Formatting is left to the first start. Its options apply if a start script or kafka-server-start runs in this container.\n")
-	return nil
-}
-
-// applyFormat adds the options of an earlier `kafka-storage format`.
-func (c *call) applyFormat(v variables) error {
-	var f format
-	data, err := os.ReadFile(filepath.Join(c.root, formatFile))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err := cmp.Or(err, json.Unmarshal(data, &f)); err != nil {
-		return exit.Failed("run `kafka-storage format` again, as the same user", "read %s: %w", formatFile, err)
-	}
-	// Without any servers, a node is the only voter anyway.
-	if f.Standalone && v.get("controller.quorum.bootstrap.servers") != "" && v.get("controller.quorum.voters") == "" {
-		if f.Voters, err = v.soleVoter(); err != nil {
-			return err
-		}
-	}
-	if f.Voters != "" {
-		v.set("initial.controllers", f.Voters)
-	}
-	if len(f.Users) > 0 {
-		v["SKIFF_INITIAL_USERS"] = strings.Join(f.Users, "\n")
-	}
+	c.printf("Formatting is left to the first start.\n")
 	return nil
 }
 

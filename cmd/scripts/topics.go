@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -167,6 +168,7 @@ func (t *topicsCall) createRequest() (*kmsg.CreateTopicsRequest, error) {
 	if err := pairs(settings, t.settings); err != nil {
 		return nil, err
 	}
+	t.raiseSegmentBytes(settings)
 	for _, key := range sortedKeys(settings) {
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(strings.TrimSpace(settings[key]))})
 	}
@@ -184,6 +186,15 @@ func (t *topicsCall) createRequest() (*kmsg.CreateTopicsRequest, error) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, topic)
 	return req, nil
+}
+
+// raiseSegmentBytes raises a size that only Kafka 3 accepts. Examples of compaction use it.
+func (c *call) raiseSegmentBytes(settings map[string]string) {
+	const least = 1 << 20
+	if n, err := strconv.Atoi(settings[topicconfig.SegmentBytes]); err == nil && n > 0 && n < least {
+		c.warn(fmt.Sprintf("segment.bytes = %d is raised to the minimum, %d", n, least))
+		settings[topicconfig.SegmentBytes] = strconv.Itoa(least)
+	}
 }
 
 func (t *topicsCall) describe(ctx context.Context, admin *inspect.Admin, topics kadm.TopicDetails) error {

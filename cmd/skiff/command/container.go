@@ -57,7 +57,10 @@ To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 			}
 			c.OnReady = func() { c.Logger.Info(readyMessage, fields...) }
 			c.Prepare = func(ctx context.Context, quorum *client.Client) error {
-				return createUsers(ctx, quorum, c.Config.Users, c.Logger)
+				if err := createUsers(ctx, quorum, c.Config.Users, c.Logger); err != nil || c.Config.UsersFile == "" {
+					return err
+				}
+				return os.Remove(c.Config.UsersFile)
 			}
 			return c.Run(ctx, abort)
 		},

@@ -19,7 +19,7 @@ const healthTimeout = 3 * time.Second
 
 func healthCommand() *cobra.Command {
 	var admins, controllers []string
-	var inSync bool
+	var inSync, ifNode bool
 	f := localFinder(dataDefault(), healthTimeout)
 	cmd := &cobra.Command{
 		Use:   "health",
@@ -31,6 +31,10 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 		Example: "  skiff health\n  skiff health --admin 127.0.0.1:9645 --controllers c1:9093,c2:9093,c3:9093",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if ifNode && inContainerImage() && !config.ExpectsNode("/", os.Environ()) {
+				fmt.Fprintln(cmd.OutOrStdout(), "this container runs no node")
+				return nil
+			}
 			defaultAdmins, defaultControllers := !cmd.Flags().Changed("admin"), !cmd.Flags().Changed("controllers")
 			if inContainerImage() && (defaultAdmins || defaultControllers) {
 				c, err := config.LoadRunningContainer("/", os.Environ())
@@ -60,6 +64,7 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 	cmd.Flags().StringSliceVar(&admins, "admin", []string{"127.0.0.1:9644", "127.0.0.1:9645"}, "admin addresses of the nodes to check, `host:port,...`; write https://host:port for admin.tls")
 	cmd.Flags().StringSliceVar(&controllers, "controllers", []string{"127.0.0.1:9093"}, "addresses of the quorum nodes, `host:port,...`")
 	cmd.Flags().BoolVar(&inSync, "in-sync", false, "also require that a broker has been in all its ISRs since it started; use it for rolling restarts")
+	cmd.Flags().BoolVar(&ifNode, "if-node", false, "succeed in a container of the image that runs no node, such as one for clients")
 	f.commandConfigFlag(cmd.Flags())
 	return cmd
 }
