@@ -21,20 +21,21 @@ import (
 const (
 	// imageName starts with localhost, so that an engine never pulls an unrelated "skiff" from a public registry.
 	imageName = "localhost/skiff:latest"
-	// imageUID is the user id of the image, the same as in Bitnami's images.
-	imageUID = 1001
+	// imageUID is the user id of the image, the same as in Apache's and Confluent's (ADR 0137).
+	imageUID = 1000
 )
 
 func (r *release) imageConfig() v1.Config {
 	return v1.Config{
 		// No entry point: those of other Kafka images only run the command, which Testcontainers and compose files replace.
 		Cmd:          []string{"skiff", "container"},
-		User:         fmt.Sprintf("%d:0", imageUID),
-		Env:          []string{"PATH=/usr/bin:/bin", "SKIFF_CONTAINER=1"},
+		User:         fmt.Sprint(imageUID), // with a group, engines would leave out the other groups of /etc/group
+		Env:          []string{"PATH=/usr/local/bin:/usr/bin:/bin", "SKIFF_CONTAINER=1"},
 		ExposedPorts: map[string]struct{}{"9092/tcp": {}},
 		Volumes:      map[string]struct{}{"/var/lib/skiff": {}},
 		Healthcheck: &v1.HealthConfig{
-			Test: []string{"CMD", "skiff", "health"}, Interval: 5 * time.Second, Timeout: 5 * time.Second, StartPeriod: time.Minute, Retries: 3,
+			// A compose file that sets only its own test inherits the rest. So the timeout stays the engine's default.
+			Test: []string{"CMD", "skiff", "health", "--if-node"}, Interval: 5 * time.Second, StartPeriod: time.Minute, Retries: 3,
 		},
 		Labels: map[string]string{
 			"org.opencontainers.image.title":       "Skiff",

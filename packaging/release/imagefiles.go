@@ -6,14 +6,19 @@ import (
 	"strings"
 )
 
-// appUID is the user of Apache's and Confluent's images. It owns their files, which group 0 can also change.
-const appUID = 1000
+// bitnamiUID is the user of Bitnami's and Strimzi's images, and of the Helm chart.
+const bitnamiUID = 1001
 
 // applets are the programs of BusyBox that get a link.
-const applets = `[ awk base64 basename bc cat chgrp chmod chown cmp cp cut date dd df diff dirname dos2unix du echo egrep expr false fgrep find
-	free grep gunzip gzip head hexdump hostname id ip kill killall less ln ls md5sum mkdir mkfifo mktemp mv netstat nl nproc nslookup od paste
-	pidof ping printf ps pwd readlink realpath rev rm rmdir sed seq sha1sum sha256sum shuf sleep sort stat sync tac tail tar tee telnet test
-	top touch tr true uname uniq unzip vi watch wc wget which whoami xxd yes zcat`
+const applets = `[ awk base64 basename bc cat chgrp chmod chown clear cmp cp cut date dd df diff dirname dos2unix du echo egrep expr false fgrep find
+	fold free getopt groups gunzip gzip head hexdump hostname id ifconfig ip kill killall less ln ls md5sum mkdir mkfifo mktemp mv netstat nl nproc
+	nslookup od paste pidof ping printf pwd readlink realpath rev rm rmdir sed seq setsid sha1sum sha256sum sha512sum shuf sleep sort stat strings
+	su sync tac tail tar tee telnet test top touch tr true truncate tty uname uniq unzip uptime usleep vi watch wc wget which whoami xxd yes zcat`
+
+// ownScripts maps files of packaging/image to their names in /usr/bin.
+var ownScripts = [][2]string{
+	{"launcher", "env timeout xargs"}, {"pgrep", "pgrep pkill jps"}, {"ps", "ps"}, {"grep", "grep"}, {"nohup", "nohup"}, {"getent", "getent"},
+}
 
 // kafkaScripts are the names under which skiff runs one of Kafka's scripts (cmd/scripts), without kafka- and .sh.
 const kafkaScripts = `acls broker-api-versions cluster configs console-consumer console-producer consumer-groups delegation-tokens delete-records
@@ -27,6 +32,7 @@ var foreignFiles = [][2]string{
 		etc/confluent/docker/bash-config etc/confluent/docker/configureDefaults etc/confluent/docker/configure etc/confluent/docker/ensure`},
 	{"launch", "etc/kafka/docker/launch etc/confluent/docker/launch"},
 	{"entrypoint", "__cacert_entrypoint.sh"},
+	{"bitnami-lib", "opt/bitnami/scripts/liblog.sh opt/bitnami/scripts/libos.sh opt/bitnami/scripts/libbitnami.sh opt/bitnami/scripts/libkafka.sh"},
 	{"bitnami-env", "opt/bitnami/scripts/kafka-env.sh"},
 	{"bitnami-entrypoint", "opt/bitnami/scripts/kafka/entrypoint.sh entrypoint.sh"},
 	{"bitnami-run", "opt/bitnami/scripts/kafka/run.sh run.sh"},
@@ -38,12 +44,13 @@ var foreignFiles = [][2]string{
 
 // foreignDirectories are the directories of other Kafka images that their users write to. Parents come first.
 const foreignDirectories = `etc/kafka etc/kafka/docker etc/kafka/kraft etc/kafka/secrets etc/confluent/docker home/appuser opt/kafka opt/kafka/config
-	opt/kafka/config/kraft opt/bitnami/scripts/kafka opt/bitnami/kafka opt/bitnami/kafka/config`
+	opt/kafka/config/kraft opt/kafka/logs usr/logs var/log/confluent opt/bitnami/scripts/kafka opt/bitnami/kafka opt/bitnami/kafka/config
+	opt/bitnami/kafka/logs`
 
 var ownFiles = []entry{
 	{name: "etc/passwd", mode: 0o644, data: fmt.Appendf(nil,
-		"root:x:0:0::/:/bin/sh\nskiff:x:%[1]d:0::/tmp:/bin/sh\nkafka:x:%[1]d:0::/tmp:/bin/sh\nappuser:x:%[2]d:%[2]d::/home/appuser:/bin/sh\n", imageUID, appUID)},
-	{name: "etc/group", mode: 0o644, data: fmt.Appendf(nil, "root:x:0:\nappuser:x:%d:\n", appUID)},
+		"root:x:0:0::/:/bin/sh\nskiff:x:%[1]d:0::/tmp:/bin/sh\nkafka:x:%[1]d:0::/tmp:/bin/sh\nappuser:x:%[2]d:%[2]d::/home/appuser:/bin/sh\n", bitnamiUID, imageUID)},
+	{name: "etc/group", mode: 0o644, data: fmt.Appendf(nil, "root:x:0:appuser\nappuser:x:%d:\nkafka:x:%d:appuser\n", imageUID, bitnamiUID)},
 	{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, data: publicRoots()},
 	{name: "usr/share/doc/skiff/LICENSE", mode: 0o644, source: "../LICENSE"},
 	{name: "usr/sbin/", mode: 0o755},
@@ -55,6 +62,7 @@ var ownFiles = []entry{
 	{name: "var/log/kafka/", mode: 0o1777, uid: imageUID},
 	{name: "bitnami/kafka/", mode: 0o1777, uid: imageUID},
 	{name: "bitnami/kafka/data/", mode: 0o1777, uid: imageUID},
+	{name: "kafka/data/", mode: 0o1777, uid: imageUID},
 	{name: "tmp/kafka-logs/", mode: 0o1777, uid: imageUID},
 	{name: "tmp/kraft-combined-logs/", mode: 0o1777, uid: imageUID},
 }
@@ -71,23 +79,26 @@ func imageFiles() []entry {
 		files = append(files, entry{name: "usr/bin/" + name, mode: 0o755, source: "image/" + source})
 	}
 	for dir := range strings.FieldsSeq(foreignDirectories) {
-		files = append(files, entry{name: dir + "/", mode: 0o775, uid: appUID})
+		files = append(files, entry{name: dir + "/", mode: 0o775, uid: imageUID})
 	}
 	for _, file := range foreignFiles {
 		for name := range strings.FieldsSeq(file[1]) {
-			files = append(files, entry{name: name, mode: 0o775, uid: appUID, source: "image/" + file[0]})
+			files = append(files, entry{name: name, mode: 0o775, uid: imageUID, source: "image/" + file[0]})
 		}
 	}
 	// Strimzi's image starts in /opt/kafka, and the others in /. With these links, bin/ and config/ work from both.
 	link("usr/bin", "bin")
 	link("opt/kafka/config", "config")
-	link("bash", "usr/bin/sh")
-	link("skiff", "usr/bin/nc", "usr/bin/cub", "usr/bin/dub", "usr/bin/ub")
+	link("/opt/kafka/bin", "kafka/bin") // Debezium's image
+	link("bash", "usr/bin/sh", "usr/bin/ash")
+	link("skiff", "usr/bin/nc", "usr/bin/ncat", "usr/bin/wait-for-port", "usr/bin/perl-grep", "usr/bin/cub", "usr/bin/dub", "usr/bin/ub")
 	for applet := range strings.FieldsSeq(applets) {
 		link("busybox", "usr/bin/"+applet)
 	}
-	for _, name := range []string{"env", "timeout", "xargs"} {
-		script("launcher", name)
+	for _, own := range ownScripts {
+		for name := range strings.FieldsSeq(own[1]) {
+			script(own[0], name)
+		}
 	}
 	shellScripts := []string{"run-class", "server-stop"}
 	for _, name := range slices.Concat(strings.Fields(kafkaScripts), shellScripts) {
@@ -99,6 +110,5 @@ func imageFiles() []entry {
 		}
 		link("/usr/bin/"+program, "usr/bin/"+program+".sh", "opt/kafka/bin/"+program+".sh", "opt/bitnami/kafka/bin/"+program+".sh")
 	}
-	script("pgrep", "pgrep")
 	return files
 }

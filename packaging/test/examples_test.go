@@ -50,6 +50,8 @@ func TestExamplesOfOtherImagesStart(t *testing.T) {
 		brokers       int
 	}{
 		"apache single":   {[]string{apacheSingle}, "n0:19092", "/var/lib/kafka/data", 1},
+		"apache wildcard": {[]string{apacheCombined + "KAFKA_CONTROLLER_QUORUM_VOTERS=0@0.0.0.0:9093"}, "n0:19092", "/var/lib/kafka/data", 1},
+		"debezium":        {[]string{"BROKER_ID=1 KAFKA_CONTROLLER_QUORUM_VOTERS=1@n0:9093"}, "n0:9092", "/kafka/data", 1},
 		"apache file":     {[]string{"KAFKA_NODE_ID=0"}, "n0:7092", absolute(t, "testdata/config") + ":/mnt/shared/config:ro", 1},
 		"apache combined": {three(apacheCombined + apacheVoters), "n0:19092", "/var/lib/kafka/data", 3},
 		"apache isolated": {append(three(apacheController+apacheVoters), three(apacheBroker+apacheVoters)...), "n3:19092", "/var/lib/kafka/data", 3},

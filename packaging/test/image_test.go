@@ -23,8 +23,8 @@ func TestOneRunLineServesKcat(t *testing.T) {
 	kcat(client.with("-X", "transactional.id=first")).produce(t, "committed")
 	client.expect(t, "hello", "committed")
 
-	if uid := run(t, "podman", "exec", name, "id", "-u"); uid != "1001" {
-		t.Errorf("user id %s, want 1001", uid)
+	if uid := run(t, "podman", "exec", name, "sh", "-c", "id -u; id -G | xargs -n 1 | sort"); uid != "1000\n0\n1000\n1001" {
+		t.Errorf("user and groups %q, want user 1000 in the groups 0, 1000 and 1001", uid)
 	}
 	run(t, "podman", "exec", name, "skiff", "topic", "describe", "first")
 	if log := logs(t, name); strings.Count(log, "check the configuration") != 1 || !strings.Contains(log, "are not authenticated") {

@@ -1,6 +1,7 @@
 package test_test
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -17,7 +18,8 @@ func TestStartCommandsOfOtherImages(t *testing.T) {
 			echo 'export KAFKA_NUM_PARTITIONS=3' >>/etc/confluent/docker/bash-config
 			echo "kafka-storage format --ignore-formatted -t $(kafka-storage random-uuid) -c /etc/kafka/kafka.properties" >>/etc/confluent/docker/ensure
 			exec /etc/confluent/docker/run`},
-		"bitnami": {"1001:0", `/opt/bitnami/scripts/kafka/setup.sh; echo num.partitions=3 >>/opt/bitnami/kafka/config/server.properties
+		"bitnami": {"1001:0", `. /opt/bitnami/scripts/libkafka.sh; retry_while "info setup"
+			/opt/bitnami/scripts/kafka/setup.sh; echo num.partitions=3 >>/opt/bitnami/kafka/config/server.properties
 			/entrypoint.sh /run.sh & wait`},
 		"strimzi": {"kafka", `./bin/kafka-storage.sh format --standalone -t $(./bin/kafka-storage.sh random-uuid) -c ./config/server.properties
 			exec bin/kafka-server-start.sh config/kraft/server.properties --override num.partitions=3`},
@@ -55,7 +57,10 @@ func TestHealthChecksOfOtherImages(t *testing.T) {
 		`env A=1 sh -c '[[ 1 ]] && </dev/tcp/kafka/PORT'`:      "9092",
 		`echo PORT | xargs -I{} nc -z localhost {}`:            "9092",
 		`timeout 3 kafka-cluster.sh list-endpoints --bootstrap-controller localhost:PORT | grep -q '^1 .* controller'`: "9093",
-		`netstat -ltn | grep -q :PORT`: "9092",
+		`timeout 3 kafka-topics.sh --bootstrap-server=:PORT --list`:                                                    "9092",
+		`netstat -ltn | grep -q :PORT`:                                                                                     "9092",
+		`netstat -ltn | grep --line-buffered -oP ':\K\d+(?= )' | grep --quiet PORT`:                                        "9092",
+		`nohup wait-for-port --host $(getent hosts kafka | cut -d' ' -f1) --timeout 1 PORT`:                                "9092",
 		`timeout 3 ./opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:PORT | grep -q 'id: 1'`:       "9092",
 		`timeout 3 kafka-metadata-quorum --bootstrap-controller localhost:PORT describe --status | grep -q 'LeaderId: *1'`: "9093",
 	} {
@@ -63,6 +68,48 @@ func TestHealthChecksOfOtherImages(t *testing.T) {
 		if _, err := try("", "podman", "exec", name, "sh", "-c", strings.ReplaceAll(check, "PORT", "9099")); err == nil {
 			t.Errorf("%s passes with a closed port", check)
 		}
+	}
+}
+
+// Each check passes beside a node, and fails in a container that only runs clients. The image's own check passes in both.
+func TestChecksForTheJavaProcess(t *testing.T) {
+	setUp(t)
+	node, client := start(t, image), start(t, image, "sleep", "infinity")
+	awaitHealthy(t, node)
+	for _, check := range []string{`pgrep -x [j]ava`, `pgrep -f '[k]afka\.Kafka'`, `jps -l | grep -q '[k]afka.Kafka'`, `ps aux | grep -q '[j]ava'`, `ps -ef | grep -q '[k]afka.Kafka'`} {
+		run(t, "podman", "exec", node, "sh", "-c", check)
+		if _, err := try("", "podman", "exec", client, "sh", "-c", check); err == nil {
+			t.Errorf("%s passes without a node", check)
+		}
+	}
+	run(t, "podman", "exec", client, "skiff", "health", "--if-node")
+	waiting := start(t, "-e", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093,2@localhost:9094", image)
+	if _, err := try("", "podman", "exec", waiting, "skiff", "health", "--if-node"); err == nil {
+		t.Error("a node without a quorum is healthy")
+	}
+}
+
+// Root prepares the volume for user 1000 and formats it, as in setups for Apache's image.
+func TestFormatInAnotherContainerCreatesTheUserOnce(t *testing.T) {
+	setUp(t)
+	volume := []string{"-v", create(t, "volume") + ":/data", "-e", "KAFKA_LOG_DIRS=/data"}
+	format := start(t, append(volume, "--user", "root", image, "sh", "-ec", `chown 1000:1000 /data; chmod 700 /data
+		kafka-storage format -t x -c /opt/kafka/config/server.properties --add-scram 'SCRAM-SHA-512=[name=ann,password=pw]'`)...)
+	expectExit(t, format, "0", "Formatting")
+	name := start(t, append(volume, image)...)
+	awaitHealthy(t, name)
+	run(t, "podman", "exec", name, "sh", "-c", "skiff user list | grep -q ann && ! test -e /data/initial-users")
+}
+
+// Apache's image ignores a volume at Confluent's path, so its users do not make it writable.
+func TestEmptyVolumeOfRootIsPassedOver(t *testing.T) {
+	setUp(t)
+	dir := t.TempDir()
+	must(t, os.Chmod(dir, 0o555))
+	name := start(t, "-v", dir+":/var/lib/kafka/data", image)
+	awaitHealthy(t, name)
+	if !strings.Contains(logs(t, name), "/var/lib/kafka/data gets no data") {
+		t.Error("no warning names the volume")
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 func TestSecuredContainerBecomesHealthy(t *testing.T) {
 	setUp(t)
 	dir, port := t.TempDir(), freePort(t)
-	run(t, "chown", "1001", dir)
+	run(t, "chown", "1000", dir)
 	run(t, "podman", "run", "--rm", "-v", dir+":"+dir, image, "skiff", "pki", "create", "--out", dir, "--name", "test", "--combined", "1@localhost+127.0.0.1")
 	mounts := []string{"-v", dir + "/combined-1:/etc/kafka/secrets:ro", "-p", "127.0.0.1:" + port + ":" + port}
 	name := start(t, append(mounts, nodeArgs(1, `KAFKA_ADVERTISED_LISTENERS=SSL://localhost:`+port+` KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=SSL:SSL,CONTROLLER:SSL
