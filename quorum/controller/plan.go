@@ -99,25 +99,40 @@ func (p *planner) even() bool {
 	return p.steps > before
 }
 
-// worthStarting reports whether the plan changes a broker's weight by a sixth of the tolerance, as the smallest plan
-// that makes two brokers even does. A plan that mostly swaps replicas must change it twice as much.
+// worthStarting reports whether a plan for bytes alone improves enough on the weights before it. Racks or large replicas
+// can keep brokers apart for good, and noise in the sizes would then start small moves at any time.
 //
-// Racks or large replicas can keep brokers apart for good. Noise in the sizes would then start small moves at any time.
-func (p *planner) worthStarting(weights []int64) bool {
+// The fullest or the emptiest of some uneven brokers must improve by a sixth of the tolerance, as in the smallest plan
+// that makes two brokers even. A plan that mostly swaps replicas must do twice as much. Three times as much is enough
+// for any broker.
+func (p *planner) worthStarting(before []int64) bool {
 	var copied, shifted int64
 	for _, part := range p.parts {
 		for _, b := range part.to {
 			copied += part.weight * int64(index(!part.wasOn(b)))
 		}
 	}
-	for i, was := range weights {
-		shifted += max(p.weights[i]-was, 0)
+	exceeds := func(high, low int64, sixths int) bool {
+		return float64(high-low) > float64(low)*float64(sixths*p.Tolerance.Percent)/600
 	}
-	least := float64(p.Tolerance.Percent*(1+index(copied > 2*shifted))) / 600
-	return slices.ContainsFunc(p.open, func(b *plannedBroker) bool {
-		was, is := float64(weights[b.index]), float64(p.weights[b.index])
-		return math.Abs(is-was) >= min(was, is)*least
-	})
+	was := slices.Repeat([]span{{math.MaxInt64, 0}}, p.numRacks) // by rack; rack 0 stands for all
+	is := slices.Clone(was)
+	for _, b := range p.open {
+		x, y := before[b.index], p.weights[b.index]
+		if shifted += max(y-x, 0); exceeds(max(x, y), min(x, y), 3) {
+			return true
+		}
+		for _, rack := range [...]int{0, b.rack} {
+			was[rack], is[rack] = was[rack].with(span{x, x}), is[rack].with(span{y, y})
+		}
+	}
+	sixths := 1 + index(copied > 2*shifted)
+	for rack, s := range was {
+		if exceeds(s.high, s.low, 6) && (exceeds(s.high, is[rack].high, sixths) || exceeds(is[rack].low, s.low, sixths)) {
+			return true
+		}
+	}
+	return false
 }
 
 // eachPartition calls fn for the partitions of the selected topics.

@@ -90,19 +90,17 @@ func newTrimmer(p *planner) *trimmer {
 }
 
 // narrow searches for more even bytes, if levelBytes did not get well within the tolerance. Otherwise a later plan may
-// find them, and move the same partitions back. It aims at even bytes or half the way there, first for all brokers and
-// then within each rack.
+// find them, and move the same partitions back. It aims at even bytes on all brokers, then within each rack, and then
+// at half the way there.
 func (t *trimmer) narrow() {
-	for _, acrossRacks := range []bool{true, false}[:min(t.numRacks-1, 2)] {
-		for _, way := range [...]float64{1, 0.5} {
-			t.setSpans(way, acrossRacks)
-			for round := 0; round < 2 && t.excess > 0 && 4*t.roundTrials <= t.trials; round++ {
-				t.cost = -5 * t.excess // the most that the result may cost, as in levelBytes
-				t.anneal(warm, 1+float64(round))
-			}
-			if t.excess == 0 {
-				return
-			}
+	for i, way := range [...]float64{1, 1, 0.5} {
+		t.setSpans(way, i == 0)
+		for round := 0; round < 2 && t.excess > 0 && 4*t.roundTrials <= t.trials; round++ {
+			t.cost = -5 * t.excess // the most that the result may cost, as in levelBytes
+			t.anneal(warm, 1+float64(round))
+		}
+		if t.excess == 0 {
+			return
 		}
 	}
 }
