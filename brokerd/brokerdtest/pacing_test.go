@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// pacedBatchBytes is a quarter of what one fetch copies.
+// pacedBatchBytes is a quarter of what one fetch copies without pacing.
 const pacedBatchBytes = 255 << 10
 
 // pacedCluster has three brokers and the topic t, with all partitions on broker 1.
@@ -93,6 +93,27 @@ func TestCopiesArePacedOneAtATime(t *testing.T) {
 				c.Await("both moves to end", func() bool { return c.moving() == 0 })
 				if both := time.Since(begun); first < 5*time.Second || first > 9*time.Second || both < 12*time.Second || both > 17*time.Second {
 					t.Errorf("at 1 MiB/s, two copies of 8 MiB ended after %s and %s", first, both)
+				}
+			})
+		})
+	}
+}
+
+// Producers wait while a broker handles a transfer. So a copy takes one batch at a time, and not 1 MiB each second.
+func TestACopyGrowsInSmallSteps(t *testing.T) {
+	t.Parallel()
+	for name, limited := range map[string]int32{"by the sender": 1, "by the receiver": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newPacedCluster(t, limited, 1, 3)
+				c.start(1, 2)
+				sizes := map[int64]bool{}
+				for range 200 {
+					time.Sleep(10 * time.Millisecond)
+					sizes[c.Broker(2).Status().Replicas.BytesCopied] = true
+				}
+				if len(sizes) < 7 || len(sizes) > 11 {
+					t.Errorf("at 1 MiB/s, the copy had these sizes in 2 s: %v", sizes)
 				}
 			})
 		})

@@ -61,6 +61,8 @@ type readPass struct {
 	complete bool
 	// needed is the size of the first record batch if there was no memory for it. The pass then has no records.
 	needed int
+	// delay is the shortest positive FetchResult.delay, or 0.
+	delay time.Duration
 }
 
 // repeat calls read whenever w is signalled or memory becomes available, until a pass is complete or MaxWait has passed.
@@ -89,14 +91,17 @@ func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, re
 			return pass.results
 		}
 		req.Buffers.Release()
-		w.await(ctx, req.Idle)
+		w.await(ctx, pass.delay, req.Idle)
 		pass = read()
 	}
 }
 
-// await waits for a signal or the end of ctx. It adds the time to idle, unless that is nil.
-func (w *waiter) await(ctx context.Context, idle *time.Duration) {
+// await waits for a signal, the end of ctx, or for delay if that is positive. It adds the time to idle, unless that is nil.
+func (w *waiter) await(ctx context.Context, delay time.Duration, idle *time.Duration) {
 	begun := time.Now()
+	if delay > 0 {
+		defer time.AfterFunc(delay, w.signal).Stop()
+	}
 	select {
 	case <-w.wake:
 	case <-ctx.Done():
@@ -136,6 +141,9 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 		}
 		pass.complete = pass.complete || res.Err != nil || res.Diverging != nil || res.Redirect != nil ||
 			caller.isFollower() && f.LogStartOffset < res.LogStartOffset
+		if res.delay > 0 && (pass.delay == 0 || res.delay < pass.delay) {
+			pass.delay = res.delay
+		}
 		pass.results = append(pass.results, res)
 	}
 	if total == 0 {

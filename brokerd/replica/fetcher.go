@@ -30,9 +30,11 @@ const (
 	registrationPoll = 20 * time.Millisecond
 	// warnInterval is the minimum time between two warnings about an unreachable leader.
 	warnInterval = 30 * time.Second
-	// partitionBackoff is the delay for one partition after the leader returned an error for it. Kafka waits 1 s
-	// (replica.fetch.backoff.ms), but usually the leader is only milliseconds behind in applying the metadata.
-	partitionBackoff = 50 * time.Millisecond
+	// partitionBackoffMin and partitionBackoffMax limit the delay for one partition after the leader returned an error for
+	// it. Kafka waits 1 s (replica.fetch.backoff.ms). But usually the leader is only about a millisecond behind in applying
+	// the metadata, and producers with acks=all wait for the next fetch.
+	partitionBackoffMin = time.Millisecond
+	partitionBackoffMax = 50 * time.Millisecond
 	// flushWaitMax is how long the next fetch waits until the records of the last one are on disk. After that it leaves
 	// out the partitions that still wait, so that a slow directory does not stop the others. They are checked again every
 	// flushPoll.
@@ -90,7 +92,8 @@ type assignment struct {
 	leaderEpoch int32
 
 	// The following fields are owned by fetcher.run.
-	notBefore time.Time // end of a backoff or throttle delay
+	notBefore time.Time     // end of a backoff or throttle delay
+	backoff   time.Duration // doubles with each consecutive error
 	// lastHigh and caughtUp describe a copy; see recordReceived.
 	lastHigh int64
 	caughtUp bool
@@ -226,7 +229,7 @@ func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	f.status.begin(quorumv1.FetchStep_FETCH_STEP_REQUEST, time.Now().Add(f.m.cfg.FetchWaitMax))
 	wait := f.m.cfg.FetchWaitMax
 	if f.lane == laneCopies {
-		wait = min(wait, copyPoll) // no event wakes a fetch that the leader's pacer has delayed
+		wait = min(wait, copyPoll) // the copy may have lost its place here meanwhile
 	}
 	if !r.next.IsZero() {
 		wait = min(wait, max(0, time.Until(r.next)))

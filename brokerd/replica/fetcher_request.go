@@ -114,7 +114,7 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 		a.notBefore = later(a.notBefore, now.Add(flushPoll))
 	}
 	if err == nil && !a.notBefore.After(now) {
-		a.notBefore = now.Add(f.receiveDelay(a, now))
+		a.notBefore = now.Add(f.limitReceiving(a, &position, now))
 	}
 	if a.notBefore.After(now) {
 		if r.next.IsZero() || a.notBefore.Before(r.next) {

@@ -59,9 +59,11 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 		f.m.logError("cannot write replicated records", err)
 	case err != nil:
 		f.partitionFailed(item.p, err)
-		item.notBefore = time.Now().Add(partitionBackoff)
+		item.backoff = min(max(2*item.backoff, partitionBackoffMin), partitionBackoffMax)
+		item.notBefore = time.Now().Add(item.backoff)
 		return
 	}
+	item.backoff = 0
 	item.p.leaderHigh.Store(c.high)
 	if len(c.records) > 0 {
 		f.status.copied(item.p)

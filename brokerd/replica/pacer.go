@@ -11,8 +11,13 @@ import (
 )
 
 const (
-	// copyPoll is how often a copy that waits asks again, both for a place and at its leader.
+	// copyPoll is how often a copy that waits for a place asks again, both here and at its leader.
 	copyPoll = 50 * time.Millisecond
+	// copyStep is the time for which one round of transfers pays: 256 KiB at 32 MiB/s. Producers wait while the brokers
+	// handle a transfer, so many small ones delay them less than a few large ones.
+	copyStep = 8 * time.Millisecond
+	// copyBytesMin is the unit of a transfer's size. So the size is never one of the signals, such as fetchBytesLow.
+	copyBytesMin = 64 << 10
 	// copyBurst is the unused rate that copies may make up for. A longer burst would delay producers.
 	copyBurst = 2 * copyPoll
 	// copyStallMin is how long a copy keeps its place without progress, plus the time that it may wait for the rate.
@@ -68,6 +73,8 @@ type place struct {
 	// lagPaid is the lag in offsets that the charged transfers have achieved. While the real lag is larger, free is true.
 	lagPaid int64
 	free    bool
+	// freeInARow counts the latest transfers that were free, and still left the real lag larger.
+	freeInARow int
 }
 
 // transfer describes the records of one fetch.
@@ -107,6 +114,21 @@ func (c *pacer) delay(id copyID, rank int, now time.Time) time.Duration {
 		return 0
 	}
 	return c.rate.delay(now)
+}
+
+// size returns the byte limit for the next transfer of a copy that has a place.
+//
+// It is the copy's share of copyStep and of the unused rate, so a long round trip does not lower the rate. It doubles
+// while producers add records faster than the copy takes them.
+func (c *pacer) size(id copyID, now time.Time) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	unused := min(max(-c.rate.delay(now), 0), copyBurst)
+	bytes := max(c.rate.bytesIn(copyStep+unused)/float64(max(len(c.places), 1)), copyBytesMin)
+	if p := c.places[id]; p != nil {
+		bytes = math.Ldexp(bytes, p.freeInARow)
+	}
+	return int(min(bytes, fetchPartitionBytesMax)) / copyBytesMin * copyBytesMin
 }
 
 // maybeEvict frees a place for a waiting copy, and reports whether it did. It takes the place of a stalled copy, or else
@@ -153,6 +175,9 @@ func (c *pacer) record(id copyID, t transfer, now time.Time) {
 		p.lagPaid, p.progressed = lag, now
 	} else if !p.free {
 		p.lagPaid, p.progressed = p.lagPaid-(t.end-p.end), now
+	}
+	if p.freeInARow++; !p.free || lag <= p.lagPaid {
+		p.freeInARow = 0
 	}
 	p.end, p.free = t.end, lag > p.lagPaid
 }

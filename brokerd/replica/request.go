@@ -121,6 +121,8 @@ type FetchResult struct {
 	inSync bool
 	// next is the offset after Records, if there are any.
 	next int64
+	// delay is positive if the pacing of a copy has held back records. A read after that time may return them.
+	delay time.Duration
 }
 
 // EpochEnd is the end of a leader epoch in a log. Epoch is the highest epoch that is not above the requested one, and

@@ -59,6 +59,13 @@ func (t *throttle) cost(bytes int) time.Duration {
 	return time.Duration(min(float64(bytes)/float64(max(t.rate, 1)), throttleDebtMax.Seconds()) * float64(time.Second))
 }
 
+// bytesIn returns the bytes that the rate allows in d.
+func (t *throttle) bytesIn(d time.Duration) float64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return float64(t.rate) * d.Seconds()
+}
+
 // record accounts for a completed transfer.
 func (t *throttle) record(bytes int, now time.Time) {
 	cost := t.cost(bytes)
@@ -123,7 +130,8 @@ func (m *Manager) readLimited(p *Partition, f FetchPartition, caller reader, lim
 			m.sending.record(len(res.Records), now)
 		}
 	case isCopy && behind:
-		if m.copiesOut.delay(id, rank, now) <= 0 {
+		if res.delay = m.copiesOut.delay(id, rank, now); res.delay <= 0 {
+			limit.bytes = min(limit.bytes, m.copiesOut.size(id, now))
 			res, _ = p.read(f, caller, limit)
 			m.copiesOut.record(id, transfer{bytes: len(res.Records), end: res.next, high: res.HighWatermark}, now)
 		}
@@ -153,11 +161,17 @@ func (m *Manager) pacedHere(p *Partition) (rank int, paced bool) {
 	return rank, paced && !m.throttledHere(p)
 }
 
-// receiveDelay returns how long the next fetch of a partition must wait.
-func (f *fetcher) receiveDelay(a *assignment, now time.Time) time.Duration {
+// limitReceiving returns how long the next fetch of a partition must wait. For a copy it also lowers the byte limit of
+// position, unless that is a signal to the leader.
+func (f *fetcher) limitReceiving(a *assignment, position *FetchPartition, now time.Time) time.Duration {
 	if f.lane == laneCopies && !a.caughtUp {
 		if rank, paced := f.m.pacedHere(a.p); paced {
-			return f.m.copiesIn.delay(copyID{a.p.id, f.m.cfg.NodeID}, rank, now)
+			id := copyID{a.p.id, f.m.cfg.NodeID}
+			wait := f.m.copiesIn.delay(id, rank, now)
+			if wait <= 0 && position.MaxBytes == fetchPartitionBytesMax {
+				position.MaxBytes = f.m.copiesIn.size(id, now)
+			}
+			return wait
 		}
 	}
 	if wait := f.m.receiving.delay(now); wait > 0 && f.m.throttledHere(a.p) {
