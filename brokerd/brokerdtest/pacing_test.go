@@ -144,6 +144,25 @@ func TestACopyOvertakesAProducerThatIsFasterThanTheLimit(t *testing.T) {
 	}
 }
 
+// min.insync.replicas is capped at the number of replicas, and a move must not raise the cap.
+func TestASingleReplicaAcceptsWritesWhileItMoves(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newPacedCluster(t, 1, 1, 4)
+		set, err := kadm.NewClient(c.client).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}})
+		if err != nil || set[0].Err != nil {
+			t.Fatalf("set min.insync.replicas: %v, %v", set, err)
+		}
+		for _, to := range []int32{2, 3} { // the second move replaces the first
+			c.start(to)
+			time.Sleep(100 * time.Millisecond)
+			if took := c.write(0); took > 100*time.Millisecond || c.moving() == 0 {
+				t.Errorf("during the move to broker %d, a write took %s", to, took)
+			}
+		}
+	})
+}
+
 // A replica that returns after a restart is no copy. Its partition is under-replicated until it has caught up.
 func TestAReturningFollowerIsNotPaced(t *testing.T) {
 	t.Parallel()

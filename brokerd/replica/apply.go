@@ -83,7 +83,7 @@ func newEpochs(list []fsm.LocalPartition) int {
 
 // registration combines a partition's metadata with its topic's configs.
 func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registration {
-	return registration{Partition: *c.New, settings: topicconfig.Of(img, m.cfg.Static, c.Name), self: m.cfg.NodeID}
+	return registration{Partition: *c.New, settings: topicconfig.Of(img, m.cfg.Static, c.Name), self: m.cfg.NodeID, belowLevel3: img.Level() < fsm.Level3}
 }
 
 // lead opens the replica if necessary and makes it the leader. A failure affects only this partition.

@@ -105,10 +105,16 @@ type registration struct {
 	fsm.Partition
 	settings topicconfig.Settings
 	self     int32
+	// belowLevel3 is true if the controller may run an older build, which counts adding replicas for min.insync.replicas.
+	belowLevel3 bool
 }
 
 func (r registration) committed() committed {
-	return committed{replicas: r.Replicas, isr: r.ISR, directories: r.Directories, partitionEpoch: r.PartitionEpoch}
+	c := committed{replicas: r.Replicas, isr: r.ISR, directories: r.Directories, partitionEpoch: r.PartitionEpoch}
+	if !r.belowLevel3 {
+		c.adding = r.Adding
+	}
+	return c
 }
 
 func (r registration) inISR() bool { return slices.Contains(r.ISR, r.self) }
@@ -262,6 +268,8 @@ func (p *Partition) updateRegistration(r registration) {
 	if newer {
 		p.leader.commit(r.committed(), p.view().now)
 		p.waiters.wake(followersChanged)
+	} else {
+		p.leader.adding = slices.Clone(r.committed().adding) // see proposalAccepted
 	}
 	p.advance()
 }
@@ -409,6 +417,9 @@ func (p *Partition) proposalPending(proposal isrProposal) bool {
 
 // proposalAccepted applies the ISR that the controller committed. The response and the metadata can arrive in either
 // order, so an outdated response is ignored.
+//
+// The response does not say whether the reassignment has completed, which can raise effectiveMinISR. So an adding replica
+// that has joined counts as an ordinary one until the metadata arrives.
 func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEpoch, partitionEpoch int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -420,7 +431,8 @@ func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEp
 		return
 	}
 	p.partitionEpoch = partitionEpoch
-	p.leader.commit(committed{replicas: p.leader.replicas, directories: p.leader.directories, isr: isr, partitionEpoch: partitionEpoch}, p.view().now)
+	adding := slices.DeleteFunc(p.leader.adding, func(id int32) bool { return slices.Contains(isr, id) })
+	p.leader.commit(committed{replicas: p.leader.replicas, adding: adding, directories: p.leader.directories, isr: isr, partitionEpoch: partitionEpoch}, p.view().now)
 	p.waiters.wake(followersChanged)
 	p.advance()
 }

@@ -273,6 +273,31 @@ func TestANewLeaderDoesNotKnowTheLatestOffset(t *testing.T) {
 	}
 }
 
+// Replica 1 gains two others, with min.insync.replicas=2.
+func TestAddedReplicasCountOnceTheMoveMayHaveCompleted(t *testing.T) {
+	b := newTestReplica(t)
+	r := b.registration(1, 5, 1)
+	r.Adding, r.settings.MinInSyncReplicas = []int32{2, 3}, 2
+	want := func(when string, required int) {
+		t.Helper()
+		if got := b.leader.effectiveMinISR(b.view()); got != required {
+			t.Errorf("%s: %d replicas are required, want %d", when, got, required)
+		}
+	}
+	if err := b.becomeLeader(r); err != nil {
+		t.Fatal(err)
+	}
+	want("while both copy", 1)
+	r.ISR, r.PartitionEpoch = []int32{1, 2}, r.PartitionEpoch+1
+	b.proposalAccepted(isrProposal{}, r.ISR, 5, r.PartitionEpoch)
+	want("after the response to a proposal", 2)
+	b.updateRegistration(r)
+	want("when the metadata shows that the move still runs", 1)
+	r.belowLevel3 = true
+	b.updateRegistration(r)
+	want("when the controller may be older", 2)
+}
+
 func TestAFollowerIgnoresResponsesOfOtherEpochs(t *testing.T) {
 	b := newTestReplica(t)
 	b.follow(2, 4)

@@ -71,7 +71,7 @@ func later(a, b time.Time) time.Time {
 
 // committed is the part of a partition's metadata that the leader needs.
 type committed struct {
-	replicas, isr []int32
+	replicas, adding, isr []int32
 	// directories is parallel to replicas, or empty if none is assigned.
 	directories    []fsm.UUID
 	partitionEpoch int32
@@ -85,6 +85,8 @@ type leader struct {
 	// epochStart is the log end offset at which this leader epoch began.
 	epochStart int64
 	replicas   []int32
+	// adding lists the replicas that do not count for effectiveMinISR.
+	adding []int32
 	// directories is parallel to replicas, or empty if none is assigned.
 	directories []fsm.UUID
 	isr         isrState
@@ -114,7 +116,7 @@ func newLeader(self, leaderEpoch int32, c committed, end, high int64, now time.T
 func (l *leader) commit(c committed, now time.Time) {
 	wasISR := l.isr
 	l.isr = committedISR(c.isr, c.partitionEpoch)
-	l.replicas, l.directories = slices.Clone(c.replicas), slices.Clone(c.directories)
+	l.replicas, l.adding, l.directories = slices.Clone(c.replicas), slices.Clone(c.adding), slices.Clone(c.directories)
 	for _, id := range l.replicas {
 		if id == l.self {
 			continue

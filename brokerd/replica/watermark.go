@@ -1,9 +1,16 @@
 package replica
 
-import "slices"
+import (
+	"slices"
 
-// effectiveMinISR returns min.insync.replicas, limited to the number of replicas (KIP-966).
-func (l *leader) effectiveMinISR(v view) int { return max(1, min(v.minISR, len(l.replicas))) }
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// effectiveMinISR returns the ISR size that acks=all needs. It must never be lower than the controller's, which keeps
+// replicas in the ELR while the ISR is smaller.
+func (l *leader) effectiveMinISR(v view) int {
+	return (&fsm.Partition{Replicas: l.replicas, Adding: l.adding}).RequiredISR(v.minISR)
+}
 
 // underMinISR reports whether the committed ISR is too small for acks=all.
 func (l *leader) underMinISR(v view) bool { return len(l.isr.committed) < l.effectiveMinISR(v) }

@@ -57,7 +57,7 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	shown := inspect.TopicOf(r.Image, t.Topic, n)
 	shown.CopyMeasures(measured.Value.Value.Topic)
 	data := partitionData{
-		Topic: t.Name, Partition: shown.Partitions[0], MinISR: min(t.MinISR, len(state.Replicas)), Name: fmt.Sprintf("%s-%d", t.Name, n),
+		Topic: t.Name, Partition: shown.Partitions[0], MinISR: state.RequiredISR(t.MinISR), Name: fmt.Sprintf("%s-%d", t.Name, n),
 		Verdict: c.currentVerdict(r, c.past.PartitionVerdict(r.moment, t, n)), Explanation: explained[0],
 		Measurement: measurementOf("Offsets, lag and sizes", measured),
 	}

@@ -124,7 +124,7 @@ func (s *brokerSurvey) countPartitions() partitionCounts {
 
 func (c *partitionCounts) add(topic string, n int32, p fsm.Partition, minISR int) {
 	missing := slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return slices.Contains(p.ISR, id) })
-	if len(p.ISR) < minISR {
+	if len(p.ISR) < p.RequiredISR(minISR) {
 		if c.underMinISR = c.underMinISR.with(topic, n); c.missing == nil {
 			c.missing = missing
 		}
@@ -244,7 +244,7 @@ func (s *brokerSurvey) cappedMinISRNotes() []string {
 	for topic := range s.image.Topics() {
 		minISR := int(topicconfig.Of(s.image, nil, topic.Name()).MinInSyncReplicas)
 		for n, p := range topic.Partitions() {
-			if len(p.Replicas) < minISR {
+			if p.RequiredISR(minISR) < minISR {
 				capped = capped.with(topic.Name(), n)
 			}
 		}

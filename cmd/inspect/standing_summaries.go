@@ -35,7 +35,7 @@ func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) pa
 	case past.UnderReplicated:
 		state, effect = "is under-replicated", inSync+", so it still accepts writes"
 	case past.BelowMinISR:
-		state, effect = "refuses writes with acks=all", fmt.Sprintf("%s, and min.insync.replicas requires %d", inSync, min(t.MinISR, len(p.Replicas)))
+		state, effect = "refuses writes with acks=all", fmt.Sprintf("%s, and min.insync.replicas requires %d", inSync, p.RequiredISR(t.MinISR))
 	case past.Leaderless:
 		state, effect = "has no leader", "it accepts no writes and serves no reads"
 	}

@@ -17,8 +17,7 @@ const maxListedMoves = 1_000
 // BalanceInput is all that a plan reads. It never changes, so any goroutine may use it.
 type BalanceInput struct {
 	*survey
-	usage  UsageSnapshot
-	static topicconfig.Static
+	usage UsageSnapshot
 	// onlyRemovals limits the plan to the moves that empty the brokers in removing.
 	onlyRemovals bool
 	// previous is the plan to continue, or nil.
@@ -27,7 +26,7 @@ type BalanceInput struct {
 
 func (e *Env) balanceInput(s *survey) *BalanceInput {
 	// If the other moves only wait for the brokers to settle, a removal is planned with them, or its replicas move twice.
-	in := &BalanceInput{survey: s, usage: e.UsageReports.Snapshot(s.img), static: e.Defaults.Topics, onlyRemovals: len(s.removing) > 0 && !s.soonAutomatic()}
+	in := &BalanceInput{survey: s, usage: e.UsageReports.Snapshot(s.img), onlyRemovals: len(s.removing) > 0 && !s.soonAutomatic()}
 	if e.Balancer.previousRoles == s.roles() {
 		in.previous = e.Balancer.previous
 	}
@@ -78,7 +77,7 @@ func (in *BalanceInput) Plan() (*BalancePlan, error) {
 	usage := in.usage.Usage(in.img)
 	o := PlanOptions{
 		Exclude: in.removing, ForcedOnly: in.onlyRemovals, Previous: in.previous,
-		ManualTopics: slices.Clone(in.ExcludedTopics), Settled: map[fsm.PartitionID]bool{},
+		ManualTopics: in.ExcludedTopics, Settled: map[fsm.PartitionID]bool{},
 	}
 	if !in.onlyRemovals {
 		o.Dead = in.dead
@@ -87,10 +86,6 @@ func (in *BalanceInput) Plan() (*BalancePlan, error) {
 		p.reviewMark(m, o.Settled)
 	}
 	for topic := range in.img.Topics() {
-		// min.insync.replicas is capped at the number of replicas. A move would raise the cap, and block writes until it ends.
-		if first, _ := topic.Partition(0); len(first.Replicas)-len(first.Adding) < int(topicconfig.MinInSync(in.img, in.static, topic.Name())) {
-			o.ManualTopics = append(o.ManualTopics, topic.Name())
-		}
 		for n, part := range topic.Partitions() {
 			p.reviewPartition(fsm.PartitionID{Topic: topic.ID(), Partition: n}, &part, usage)
 		}

@@ -174,7 +174,7 @@ func (e *Env) partitionState(img *fsm.Image, topic string, p *fsm.Partition) *co
 	minISR := int(topicconfig.Of(img, e.Defaults.Topics, topic).MinInSyncReplicas)
 	return &controllerv1.RehearsedState{
 		Leader: p.Leader, Replicas: p.Replicas, Isr: p.ISR, Adding: p.Adding, Removing: p.Removing,
-		Racks: int32(len(racks)), Margin: int32(len(p.ISR) - min(minISR, len(p.Replicas))), //nolint:gosec // both are small
+		Racks: int32(len(racks)), Margin: int32(len(p.ISR) - p.RequiredISR(minISR)), //nolint:gosec // both are small
 	}
 }
 

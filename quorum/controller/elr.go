@@ -115,9 +115,10 @@ func (c *change) lastKnownELR(elr []int32) []int32 {
 	return append(slices.Clone(list), c.lost.broker)
 }
 
-// enough reports whether the high watermark can advance with this ISR. As in Kafka, min.insync.replicas is capped at
-// the replication factor.
-func (c *change) enough(isr []int32) bool { return len(isr) >= min(c.minISR, len(c.replicas)) }
+// enough reports whether the high watermark can advance with this ISR.
+func (c *change) enough(isr []int32) bool {
+	return len(isr) >= (&fsm.Partition{Replicas: c.replicas, Adding: c.adding}).RequiredISR(c.minISR)
+}
 
 // sameOrder returns the current ELR if it has the same members as elr, so that order alone never causes a record.
 //

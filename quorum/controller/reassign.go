@@ -101,6 +101,9 @@ func (m *moving) move(item *controllerv1.Reassignment) (*metadatav1.PartitionCha
 //	after    [3 4 5 1 2]   [4 5]    [1 2]
 //
 // The target needs no field of its own: it is the replicas without those being removed.
+//
+// Had replica 4 been left out too, it would count as an original one until the end. That must not raise the required
+// ISR, so a partition with fewer replicas than min.insync.replicas drops it at once, unless it may have needed records.
 func (m *moving) start(c *change, target []int32) *controllerv1.Error {
 	if err := m.checkTarget(c.was, target); err != nil {
 		return err
@@ -114,6 +117,9 @@ func (m *moving) start(c *change, target []int32) *controllerv1.Error {
 		return err
 	}
 	c.removing = without(c.was.Replicas, target...)
+	if len(c.was.ISR) > 0 && c.was.RequiredISR(c.minISR) < c.minISR {
+		c.removing = without(c.removing, without(c.was.Adding, slices.Concat(c.was.ISR, c.was.ELR)...)...)
+	}
 	slices.Sort(adding)
 	slices.Sort(c.removing)
 	c.adding = adding

@@ -15,8 +15,8 @@ type partitionModel struct {
 	recovering, gone                    bool
 	placement
 	copies
-	// isrAt and factorAt hold the ISR and the replica count of each partition epoch. leaderAt holds the leader of each
-	// leader epoch.
+	// isrAt and factorAt hold the ISR and the count of original replicas of each partition epoch. leaderAt holds the
+	// leader of each leader epoch.
 	isrAt    map[int32][]int32
 	factorAt map[int32]int
 	leaderAt map[int32]int32
@@ -58,7 +58,7 @@ func (t *partitionModel) change(p *metadatav1.PartitionChange) (joined []int32) 
 		t.recovering = p.GetRecovering()
 	}
 	t.place(p)
-	t.isrAt[t.partitionEpoch], t.factorAt[t.partitionEpoch] = t.isr, len(t.replicas)
+	t.isrAt[t.partitionEpoch], t.factorAt[t.partitionEpoch] = t.isr, len(t.replicas)-len(t.adding)
 	for id := range t.damaged {
 		if !t.counts(id) {
 			delete(t.damaged, id)

@@ -151,9 +151,12 @@ func (m *move) expectedCode(c *checker, item *controllerv1.Reassignment) control
 type aim struct{ replicas, isr, adding, removing []int32 }
 
 // aim starts a reassignment, and completes it if possible. Replicas that an earlier reassignment is still adding must
-// catch up too.
+// catch up too. Those that are no longer wanted must not raise the required ISR.
 func (t *partitionModel) aim(target []int32, minISR int) aim {
 	a := aim{isr: t.isr, adding: minus(target, minus(t.replicas, t.adding)), removing: minus(t.replicas, target)}
+	if len(t.isr) > 0 && len(t.replicas)-len(t.adding) < minISR {
+		a.removing = kept(a.removing, func(id int32) bool { return t.counts(id) || !slices.Contains(t.adding, id) })
+	}
 	slices.Sort(a.adding)
 	slices.Sort(a.removing)
 	a.replicas = append(slices.Clone(target), a.removing...)

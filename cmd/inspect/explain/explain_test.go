@@ -178,21 +178,17 @@ func TestAStuckReassignment(t *testing.T) {
 		[]string{"broker 4 must come back", "reassign cancel orders-0"})
 }
 
-// With min.insync.replicas=2, writes need the new replica before it has caught up. With 1 they do not.
-func TestAMoveOfASingleReplicaMayRefuseWrites(t *testing.T) {
+func TestAMoveOfASingleReplicaRefusesNoWrites(t *testing.T) {
 	c := newCluster(t)
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Replicas, p.Isr = idList(1), idList(1) }))
 	c.fold("an operator asked", change(func(p *metadatav1.PartitionChange) {
 		p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(2, 1), idList(2), idList(1)
 	}))
 	moves, needs := []string{"adding [2], removing [1]", "waits for replica 2"}, []string{"replica 2 must catch up", "reassign cancel orders-0"}
-	want(t, c.partition(), false, moves, needs)
 	c.fold("", &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
 		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: topicName, Key: "min.insync.replicas", Value: proto.String("2"),
 	}}})
-	want(t, c.partition(), false,
-		append([]string{"the ISR has 1 members, but min.insync.replicas requires 2: writes with acks=all are refused", "capped at the replication factor, 1"}, moves...),
-		append([]string{"skiff config set topic orders min.insync.replicas=1"}, needs...))
+	want(t, c.partition(), false, moves, needs)
 }
 
 // Such a reassignment waits for all remaining replicas.

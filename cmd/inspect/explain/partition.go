@@ -84,20 +84,12 @@ func (e *Explanation) fewInternalReplicas(f Facts, topic string, p fsm.Partition
 }
 
 // underMinISR reports an ISR that is too small for acks=all. It cannot see values in the brokers' config files.
-//
-// min.insync.replicas is capped at the number of replicas, and a reassignment raises that number immediately. So with
-// min.insync.replicas=2, moving a single replica blocks writes until the new one has caught up.
 func (e *Explanation) underMinISR(f Facts, topic string, p fsm.Partition) {
-	wanted := int(topicconfig.Of(f.Image, nil, topic).MinInSyncReplicas)
-	needed := min(wanted, len(p.Replicas))
+	needed := p.RequiredISR(int(topicconfig.Of(f.Image, nil, topic).MinInSyncReplicas))
 	if p.Leader == noLeader || len(p.ISR) >= needed {
 		return
 	}
 	e.because("the ISR has %d members, but min.insync.replicas requires %d: writes with acks=all are refused, and consumers see no new records", len(p.ISR), needed)
-	if before := len(p.Replicas) - len(p.Adding); before < needed {
-		e.because("min.insync.replicas is %d; before the reassignment it was capped at the replication factor, %d", wanted, before)
-		e.needs("to accept writes during the reassignment, lower the minimum to %d: skiff config set topic %s min.insync.replicas=%d", len(p.ISR), topic, len(p.ISR))
-	}
 }
 
 func (e *Explanation) underReplicated(f Facts, p fsm.Partition) {

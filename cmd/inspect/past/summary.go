@@ -29,12 +29,12 @@ func (h Health) String() string {
 func (h Health) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
 
 // HealthOf returns the state of a partition. As in Kafka, the replicas that a reassignment adds do not make it
-// under-replicated, and minISR is capped at the number of replicas.
+// under-replicated, and does not raise the cap of minISR.
 func HealthOf(p fsm.Partition, minISR int) Health {
 	switch {
 	case p.Leader == fsm.NoLeader:
 		return Leaderless
-	case len(p.ISR) < min(minISR, len(p.Replicas)):
+	case len(p.ISR) < p.RequiredISR(minISR):
 		return BelowMinISR
 	case p.UnderReplicated():
 		return UnderReplicated
