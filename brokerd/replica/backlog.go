@@ -74,7 +74,7 @@ func (p *Partition) addLeading(all *Leading, img *fsm.Image) {
 	}
 	start, end := p.log.StartOffset(), p.log.EndOffset()
 	led := Led{ID: p.id, Topic: p.topic, Start: start, HighWatermark: p.leader.high}
-	if p.leader.high < p.leader.epochStart {
+	if p.leader.high < p.leader.tookOver {
 		led.HighWatermark = -1
 	}
 	all.Partitions = append(all.Partitions, led)

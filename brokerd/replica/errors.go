@@ -23,8 +23,8 @@ var (
 	ErrRequestTimedOut = errors.New("timed out waiting for the in-sync replicas")
 	// ErrOffsetOutOfRange is returned when an offset is below the log's start or beyond what the caller may read.
 	ErrOffsetOutOfRange = errors.New("offset out of range")
-	// ErrOffsetNotAvailable is returned by ListOffset on a new leader until the high watermark reaches the start of its
-	// leader epoch (KIP-207).
+	// ErrOffsetNotAvailable is returned by ListOffset on a new leader until the high watermark reaches the offset at
+	// which it took over (KIP-207).
 	ErrOffsetNotAvailable = errors.New("the new leader's high watermark has not caught up yet")
 	// ErrNotDeletable is returned by DeleteRecords when cleanup.policy is compact without delete.
 	ErrNotDeletable = errors.New("the topic's cleanup.policy does not include delete")

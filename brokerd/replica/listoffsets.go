@@ -56,13 +56,27 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	if err := p.checkLeader(q.CurrentLeaderEpoch); err != nil {
 		return 0, err
 	}
-	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.epochStart {
-		return 0, fmt.Errorf("%s: high watermark %d is below the leader epoch's start offset %d: %w", p.name(), p.leader.high, p.leader.epochStart, ErrOffsetNotAvailable)
+	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.tookOver {
+		return 0, fmt.Errorf("%s: high watermark %d is below offset %d, at which this leader took over: %w", p.name(), p.leader.high, p.leader.tookOver, ErrOffsetNotAvailable)
 	}
 	if q.ReadCommitted {
 		return p.lastStableOffset(), nil
 	}
 	return p.leader.high, nil
+}
+
+// takeOverOffset returns leader.tookOver if this broker leads in the epoch directly before leaderEpoch. No other leader
+// can then have shown a higher high watermark. That happens when a move ends, or when a follower stops (ADR 0129).
+//
+// Internal topics always start over. A coordinator loads up to the latest offset, and must not miss a record that
+// commits later.
+func (p *Partition) takeOverOffset(leaderEpoch int32) (offset int64, continues bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.leader == nil || leaderEpoch != p.leaderEpoch+1 || fsm.IsInternalTopic(p.topic) {
+		return 0, false
+	}
+	return p.leader.tookOver, true
 }
 
 // offsetResult builds the result for the latest offset, which has no timestamp.

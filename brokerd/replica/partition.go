@@ -148,6 +148,7 @@ func (p *Partition) stale(r registration) bool {
 func (p *Partition) becomeLeader(r registration) error {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
+	tookOver, continues := p.takeOverOffset(r.LeaderEpoch)
 	if !p.maybeStartEpoch(r) {
 		p.updateRegistration(r)
 		return nil
@@ -171,6 +172,9 @@ func (p *Partition) becomeLeader(r registration) error {
 	p.failed = nil
 	p.failure.Store(nil)
 	p.leader = newLeader(r.self, r.LeaderEpoch, r.committed(), end, p.high, p.view().now)
+	if continues {
+		p.leader.tookOver = tookOver
+	}
 	if open, _ := p.log.OpenTransactions(); open > 0 {
 		p.listTransacting()
 	}

@@ -260,16 +260,35 @@ func TestANewLeaderDoesNotKnowTheLatestOffset(t *testing.T) {
 	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 1, logStart: 0}); err != nil {
 		t.Fatal(err)
 	}
-	b.lead(5, 1, 2)
-	if _, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); !errors.Is(err, ErrOffsetNotAvailable) {
-		t.Fatalf("latest offset with the high watermark below the epoch's start (KIP-207): %v", err)
+	for _, epoch := range []int32{5, 6} {
+		b.lead(epoch, 1, 2)
+		if _, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); !errors.Is(err, ErrOffsetNotAvailable) {
+			t.Fatalf("latest offset with the high watermark below the start of epoch 5 (KIP-207): %v", err)
+		}
 	}
 	if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampEarliest}); err != nil || res.Offset != 0 {
 		t.Fatalf("earliest: %+v, %v", res, err)
 	}
 	b.fetchAs(2, 3)
-	if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); err != nil || res.Offset != 3 || res.LeaderEpoch != 5 {
+	if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); err != nil || res.Offset != 3 || res.LeaderEpoch != 6 {
 		t.Fatalf("latest: %+v, %v", res, err)
+	}
+}
+
+func TestALeaderThatStaysKnowsTheLatestOffset(t *testing.T) {
+	for _, c := range []struct {
+		topic string
+		epoch int32
+		want  error
+	}{{"t", 6, nil}, {"t", 7, ErrOffsetNotAvailable}, {fsm.OffsetsTopic, 6, ErrOffsetNotAvailable}} {
+		b := newTestReplica(t)
+		b.topic = c.topic
+		b.lead(5, 1, 2)
+		b.mustAppend(3)
+		b.lead(c.epoch, 1, 2)
+		if res, err := b.listOffset(ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: TimestampLatest}); !errors.Is(err, c.want) || res.Offset != 0 {
+			t.Errorf("%+v: got %+v, %v", c, res, err)
+		}
 	}
 }
 

@@ -84,7 +84,9 @@ type leader struct {
 	leaderEpoch int32
 	// epochStart is the log end offset at which this leader epoch began.
 	epochStart int64
-	replicas   []int32
+	// tookOver is the offset that high must reach before clients may see it; see Partition.takeOverOffset.
+	tookOver int64
+	replicas []int32
 	// adding lists the replicas that do not count for effectiveMinISR.
 	adding []int32
 	// directories is parallel to replicas, or empty if none is assigned.
@@ -106,7 +108,7 @@ type leader struct {
 // newLeader starts a leader epoch at the log end offset end. The followers' offsets are unknown until they fetch. ISR
 // members get the full lag time to do so before they can be removed.
 func newLeader(self, leaderEpoch int32, c committed, end, high int64, now time.Time) *leader {
-	l := &leader{self: self, leaderEpoch: leaderEpoch, epochStart: end, end: end, counted: math.MaxInt64, high: high, followers: map[int32]*progress{}}
+	l := &leader{self: self, leaderEpoch: leaderEpoch, epochStart: end, tookOver: end, end: end, counted: math.MaxInt64, high: high, followers: map[int32]*progress{}}
 	l.commit(c, now)
 	return l
 }
