@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -49,6 +50,9 @@ func (s *brokerSurvey) causes() []*Problem {
 		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b), b.problem(s.image), s.listenerProblem(b))
 		if p != nil && p.Kind == ProblemNodeDown && b.isAwaited(s.image) {
 			p.Fix += "; " + awaitedFix
+		}
+		if p != nil && p.Kind == ProblemNodeDown && explain.IsReplaced(s.image, b.Broker) {
+			p.Fix = fmt.Sprintf("it has no replicas, so run `skiff broker remove %d` if it will not return; otherwise %s", b.ID, p.Fix)
 		}
 		list = append(list, p.of(b.ID))
 	}

@@ -34,6 +34,8 @@ type Move struct {
 	SecondsLeft *int64 `json:"seconds_left"`
 	// Reason says why the move was started. It is empty if the history no longer has that.
 	Reason string `json:"reason"`
+	// sizes has the bytes of each adding replica outside the ISR, if its broker has responded.
+	sizes map[int32]int64
 }
 
 const (
@@ -106,7 +108,34 @@ func (c *Cluster) timeMoves(ctx context.Context, facts explain.Facts, moves []Mo
 			moves[i].SecondsLeft = new(int64(math.Ceil(elapsed.Seconds() * float64(m.bytesLeft()) / float64(gained))))
 		}
 	}
+	noteTurns(before, moves)
 	return warnings
+}
+
+// noteTurns compares two measurements, and says which copies run. A copy that has not grown waits for its turn if another
+// one from its leader or to its broker has.
+func noteTurns(before, moves []Move) {
+	sends, receives := map[int32]bool{}, map[int32]bool{}
+	describe := func(m Move, id int32, text string) {
+		if at := slices.Index(m.Waits, explain.Copying(id, m.Leader)); at >= 0 {
+			m.Waits[at] = fmt.Sprintf("replica %d: %s", id, text)
+		}
+	}
+	for i, m := range moves {
+		for id, size := range m.sizes {
+			if size > before[i].sizes[id] {
+				sends[m.Leader], receives[id] = true, true
+				describe(m, id, fmt.Sprint("it is copying from leader ", m.Leader))
+			}
+		}
+	}
+	for _, m := range moves {
+		for id := range m.sizes {
+			if sends[m.Leader] || receives[id] {
+				describe(m, id, "its turn comes after other copies")
+			}
+		}
+	}
 }
 
 // bytesLeft returns what remains to be copied, or 0 if that is unknown.
@@ -167,13 +196,14 @@ func (m *Move) setSizes(logs []ReplicaLog) {
 		return
 	}
 	size, copied := *logs[leader].SizeBytes, int64(0)
+	m.sizes = map[int32]int64{}
 	for _, l := range logs {
 		switch {
 		case !slices.Contains(m.Adding, l.Broker):
 		case slices.Contains(m.ISR, l.Broker): // compaction can make a complete replica smaller than the leader
 			copied += size
 		case l.SizeBytes != nil:
-			copied += min(*l.SizeBytes, size)
+			copied, m.sizes[l.Broker] = copied+min(*l.SizeBytes, size), *l.SizeBytes
 		}
 	}
 	m.CopiedBytes, m.TotalBytes = &copied, new(size*int64(len(m.Adding)))

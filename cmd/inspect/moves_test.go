@@ -42,6 +42,9 @@ func TestAPacedMoveShowsItsProgressAndIsNoProblem(t *testing.T) {
 		if m := moves.Value[0]; *m.SecondsLeft < 5 || *m.SecondsLeft > 25 || !strings.Contains(m.Reason, "reassignment of 1 partition") {
 			t.Errorf("%d s are left, want about 14; the reason is %q", *m.SecondsLeft, m.Reason)
 		}
+		if waits := strings.Join(moves.Value[0].Waits, "; "); strings.Count(waits, "is copying from") != 1 || !strings.Contains(waits, "its turn comes after") {
+			t.Errorf("one replica copies and one waits, but the move waits for %s", waits)
+		}
 		topics, err := cluster.Topics(t.Context())
 		if err != nil || len(topics.Value) != 1 || topics.Value[0].UnderReplicated != 0 || topics.Value[0].Replicas != 1 {
 			t.Errorf("the topics are %+v (%v)", topics, err)

@@ -141,9 +141,7 @@ type balanceOutcome struct {
 	plan     *controllerv1.BalancePlan
 	problems []string
 	running  int32
-	// bytes has the size of the replicas on each broker that is being emptied.
-	bytes map[int32]int64
-	// progress changes when such a broker loses a replica, or a copy of one grows.
+	// progress changes when a broker that is being emptied loses a replica, or a copy of one grows.
 	progress struct{ replicas, copied int64 }
 }
 
@@ -186,11 +184,12 @@ func (p *BalancePlan) DescribeBalance(img *fsm.Image, env *Env, _ *controllerv1.
 		reply.Plan, reply.Running, reply.PlannedAtMs = outcome.plan, outcome.running, outcome.at.UnixMilli()
 		reply.Problems = append(env.Balancer.stalled(env.Now), outcome.problems...)
 	}
+	usage := env.UsageReports.borrow(img)
 	for _, kind := range []metadatav1.MarkKind{fsm.MarkRemoving, fsm.MarkDead} {
 		for m := range img.Marks(kind) {
 			reply.Departures = append(reply.Departures, &controllerv1.BrokerDeparture{
 				BrokerId: m.Broker, Removing: kind == fsm.MarkRemoving, SinceMs: m.TimeMs,
-				Replicas: int32(img.NumReplicasOf(m.Broker)), Bytes: outcome.bytes[m.Broker],
+				Replicas: int32(img.NumReplicasOf(m.Broker)), Bytes: usage.bytesOn(img, m.Broker),
 			})
 		}
 	}

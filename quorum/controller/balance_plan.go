@@ -61,8 +61,8 @@ type BalancePlan struct {
 	marks []fsm.Mark
 	// laggard is a broker that has restarted and is not yet back in all its ISRs, or -1.
 	laggard int32
-	// leaving has the bytes on each broker that is being emptied. leavingCopied is how much of them has been copied.
-	leaving       map[int32]int64
+	// leaving has the brokers that are being emptied. leavingCopied is how much of their replicas has been copied.
+	leaving       map[int32]bool
 	leavingCopied int64
 }
 
@@ -73,7 +73,7 @@ type hopelessMove struct {
 
 // Plan runs the planner. It visits every partition, so the event loop must not call it.
 func (in *BalanceInput) Plan() (*BalancePlan, error) {
-	p := &BalancePlan{BalanceInput: in, proposal: &Proposal{}, incoming: map[int32]copies{}, laggard: -1, leaving: map[int32]int64{}}
+	p := &BalancePlan{BalanceInput: in, proposal: &Proposal{}, incoming: map[int32]copies{}, laggard: -1, leaving: map[int32]bool{}}
 	usage := in.usage.Usage(in.img)
 	o := PlanOptions{
 		Exclude: in.removing, ForcedOnly: in.onlyRemovals, Previous: in.previous,
@@ -133,8 +133,7 @@ func (p *BalancePlan) reviewPartition(id fsm.PartitionID, part *fsm.Partition, u
 	leaves := false
 	for _, broker := range part.Replicas {
 		if slices.Contains(p.removing, broker) || slices.Contains(p.dead, broker) {
-			p.leaving[broker] += usage.Sizes[id]
-			leaves = true
+			p.leaving[broker], leaves = true, true
 		}
 	}
 	if len(part.ISR) == len(part.Replicas) || part.Leader == noLeader {
@@ -191,7 +190,7 @@ func (p *BalancePlan) whyCannotCopy(broker int32, part *fsm.Partition, lacks int
 
 // outcome describes the plan, with the moves that are still to start.
 func (p *BalancePlan) outcome(moves []Move) *balanceOutcome {
-	o := &balanceOutcome{at: p.now, plan: p.describe(moves), running: p.running, bytes: p.leaving}
+	o := &balanceOutcome{at: p.now, plan: p.describe(moves), running: p.running}
 	auto := p.Mode == topicconfig.BalanceAuto
 	for _, problem := range p.proposal.Problems {
 		dead := slices.Contains(p.dead, problem.Broker) && problem.Code != ProblemRacks // a copy in the same rack beats none

@@ -102,6 +102,16 @@ func (s UsageSnapshot) size(id fsm.PartitionID, p fsm.Partition) (size int64, kn
 	return size, known
 }
 
+// bytesOn returns the size of the partitions of which a broker has a replica. It needs no report from that broker.
+func (s UsageSnapshot) bytesOn(img *fsm.Image, broker int32) (bytes int64) {
+	for id := range img.PartitionsOf(broker) {
+		p, _ := img.Partition(id)
+		size, _ := s.size(id, p)
+		bytes += size
+	}
+	return bytes
+}
+
 // directories returns the log directories by broker. Strays count as free space, because a broker deletes them before
 // it refuses a record. So do the replicas that become strays with the broker's next report.
 func (s UsageSnapshot) directories(img *fsm.Image) map[int32][]DirectoryUsage {

@@ -55,7 +55,17 @@ func Broker(f Facts, id int32) Explanation {
 	if b.Fenced {
 		e.soleCopies(f, id)
 	}
+	if IsReplaced(f.Image, b) {
+		e.needs("it has no replicas; if it will not return, run skiff broker remove %d", id)
+	}
 	return e
+}
+
+// IsReplaced reports whether a broker is down and the others have all replicas, as after the balancer has replaced it.
+// The metadata of an unconfirmed restore may lack its replicas, and a broker in maintenance is expected back.
+func IsReplaced(img *fsm.Image, b *fsm.Broker) bool {
+	return b.Fenced && b.Epoch != voidEpoch && !b.HeldFenced() && !b.Drained() && !img.Removing(b.ID) &&
+		img.Confirmed() && img.NumPartitions() > 0 && img.NumReplicasOf(b.ID) == 0
 }
 
 // soleCopies reports the partitions that have their only complete log on this broker. The controller refuses the broker

@@ -171,11 +171,30 @@ func TestAStuckReassignment(t *testing.T) {
 	c.fold("an operator asked", change(func(p *metadatav1.PartitionChange) {
 		p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(1, 2, 3, 4), idList(4), idList(3)
 	}))
-	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: its broker is alive, but has not caught up with leader 1"},
+	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: it is copying from leader 1, or waiting for its turn"},
 		[]string{"replica 4 must catch up", "reassign cancel orders-0"})
 	c.fence(4, true, "it was killed")
 	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: broker 4 was fenced at metadata offset 12: it was killed"},
 		[]string{"broker 4 must come back", "reassign cancel orders-0"})
+}
+
+func TestAMoveOfTheBalancerHasItsReason(t *testing.T) {
+	c := newCluster(t)
+	start := func(code, why string) {
+		c.fold(why, change(func(p *metadatav1.PartitionChange) {
+			p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(1, 2, 4, 3), idList(4), idList(3)
+		}))
+		c.f.Events[len(c.f.Events)-1].Reason.Code = code
+	}
+	needs := []string{"replica 4 must catch up", "reassign cancel orders-0"}
+	start("balance_disk_full", "broker 3 is 85 % full")
+	c.fold("a later change", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(1) }))
+	want(t, c.partition(), false, []string{"adding [4]", "the balancer moves it, because broker 3 is 85 % full", "waits for replica 4"}, needs)
+	c.fold("it was cancelled", change(func(p *metadatav1.PartitionChange) {
+		p.Replicas, p.AddingReplicas, p.RemovingReplicas = idList(1, 2, 3), idList(), idList()
+	}))
+	start("reassignment_started", "an operator asked")
+	want(t, c.partition(), false, []string{"adding [4]", "waits for replica 4"}, needs)
 }
 
 func TestAMoveOfASingleReplicaRefusesNoWrites(t *testing.T) {

@@ -41,7 +41,7 @@ func TestABrokerWithoutDirectories(t *testing.T) {
 	c.fence(4, true, "all log directories of broker 4 failed")
 	c.f.Fencings[len(c.f.Fencings)-1].Reason.Code = directoryFailed
 	want(t, Broker(c.f, 4), false, []string{"all log directories of broker 4 failed"},
-		[]string{"send heartbeats", "applied the metadata", "restart it with a working one"})
+		[]string{"send heartbeats", "applied the metadata", "restart it with a working one", "skiff broker remove 4"})
 }
 
 func TestAPartitionThatADrainedBrokerDoesNotLead(t *testing.T) {

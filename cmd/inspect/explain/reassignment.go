@@ -24,6 +24,8 @@ func Waits(f Facts, p fsm.Partition) []string {
 			waits = append(waits, fmt.Sprintf("replica %d: %s", id, why))
 		} else if blocked(f, p, id) {
 			waits = append(waits, fmt.Sprintf("replica %d: it cannot copy from leader %s", id, formatLeader(p.Leader)))
+		} else if slices.Contains(p.Adding, id) && p.Leader != noLeader {
+			waits = append(waits, Copying(id, p.Leader))
 		} else {
 			waits = append(waits, fmt.Sprintf("replica %d: its broker is alive, but has not caught up with leader %s", id, formatLeader(p.Leader)))
 		}
@@ -32,6 +34,11 @@ func Waits(f Facts, p fsm.Partition) []string {
 		waits = append(waits, "the leader to recover from an unclean election")
 	}
 	return waits
+}
+
+// Copying is the element of [Waits] for a new replica without a fault. The metadata does not show which copies run.
+func Copying(replica, leader int32) string {
+	return fmt.Sprintf("replica %d: it is copying from leader %d, or waiting for its turn", replica, leader)
 }
 
 func moving(p fsm.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }
