@@ -57,6 +57,8 @@ type produced struct {
 	header    recordbatch.Header
 	malformed error
 	out       *kmsg.ProduceResponseTopicPartition
+	// awaitRoleUntil is the same for all partitions of a request, so their waits do not add up.
+	awaitRoleUntil time.Time
 	// id is set when the partition exists.
 	id fsm.PartitionID
 	// verification allows a transactional batch to open its transaction.
@@ -130,6 +132,7 @@ func (s *Server) hintProducers(listener string, partitions []*produced, resp *km
 // prepareProduceResponse adds an entry to resp for each partition of req, and returns the pairs.
 func prepareProduceResponse(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse) []*produced {
 	var all []*produced
+	until := time.Now().Add(roleWaitMax)
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		out := kmsg.NewProduceResponseTopic()
@@ -138,7 +141,7 @@ func prepareProduceResponse(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 		for j, p := range t.Partitions {
 			out.Partitions[j] = kmsg.NewProduceResponseTopicPartition()
 			out.Partitions[j].Partition = p.Partition
-			one := &produced{topic: t.Topic, topicID: t.TopicID, records: p.Records, out: &out.Partitions[j]}
+			one := &produced{topic: t.Topic, topicID: t.TopicID, records: p.Records, out: &out.Partitions[j], awaitRoleUntil: until}
 			if h, err := recordbatch.Parse(p.Records); err != nil {
 				one.malformed = err
 			} else {
@@ -202,7 +205,9 @@ func (p *produced) check(find finder, version int16) (code int16, message string
 
 // appendOne appends the records of one partition. After a success, it fills in the response entry.
 func (s *Server) appendOne(req *kmsg.ProduceRequest, p *produced) error {
-	appended, err := s.config.Replicas.Append(p.id, p.records, replica.AppendOptions{Acks: req.Acks, LeaderEpoch: -1, Verification: p.verification})
+	appended, err := s.config.Replicas.Append(p.id, p.records, replica.AppendOptions{
+		Acks: req.Acks, LeaderEpoch: -1, Verification: p.verification, AwaitRoleUntil: p.awaitRoleUntil,
+	})
 	if err != nil {
 		return err
 	}
@@ -250,6 +255,10 @@ func (p *produced) checkRecords(version int16) (code int16, message string) {
 		return 0, ""
 	}
 }
+
+// roleWaitMax is how long a request waits for the metadata that makes this broker the leader. It is the shortest backoff
+// of the common clients, so a wait that succeeds is never worse than an error.
+const roleWaitMax = 100 * time.Millisecond
 
 // produceWaitMax bounds TimeoutMillis, so that a client cannot keep a request open for weeks.
 const produceWaitMax = 5 * time.Minute

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -27,11 +28,33 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 	}
 	size := len(records)
 	a, err := p.append(records, o)
+	if errors.Is(err, ErrNotLeaderOrFollower) && time.Now().Before(o.AwaitRoleUntil) {
+		ctx, cancel := context.WithDeadline(context.Background(), o.AwaitRoleUntil)
+		defer cancel()
+		await(ctx, m, []roleWait{{id}})
+		a, err = p.append(records, o)
+	}
 	m.counters.appended(size, err)
 	if a.lostMarker {
 		m.reportLostMarker(p, records)
 	}
 	return a, err
+}
+
+// roleWait waits until a replica leads. A producer can get the old leader's hint (KIP-951) before the new leader has
+// applied the same change. An error would then name the old leader again, and the client would back off for 100 to 250 ms.
+//
+// The old leader does not wait, because its hint is what the producer needs.
+type roleWait struct{ id fsm.PartitionID }
+
+func (w roleWait) partition() fsm.PartitionID { return w.id }
+
+func (roleWait) event() event { return followersChanged } // any event will do: a role change wakes all waiters
+
+func (roleWait) done(p *Partition) (done bool, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.leader != nil || p.handedOver || p.failed != nil, nil
 }
 
 // append appends one record batch as the leader. It acquires mu twice: first to reject the request early, and then to

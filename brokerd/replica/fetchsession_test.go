@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -138,6 +139,27 @@ func TestAFollowerSendsOnlyChangedPositions(t *testing.T) {
 		exchange("backoff between two requests", 1, 0, 1)
 		f.remove(fsm.PartitionID{Topic: s.p.id.Topic})
 		exchange("removed", 0, 1, 1)
+	})
+}
+
+func TestOnlyAReplicaThatMayBeTheNextLeaderHoldsAnAppend(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		elect := func(id int32) { s.change(s.p.id, &metadatav1.PartitionChange{Leader: &id}) }
+		want := func(why string, want error, wait time.Duration) {
+			t.Helper()
+			begun := time.Now()
+			_, err := s.Append(s.p.id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1, AwaitRoleUntil: begun.Add(time.Second)})
+			if !errors.Is(err, want) || time.Since(begun) != wait {
+				t.Errorf("%s: got %v after %s, want %v after %s", why, err, time.Since(begun), want, wait)
+			}
+		}
+		elect(2)
+		want("it has handed over", ErrNotLeaderOrFollower, 0)
+		elect(noLeader)
+		want("it is not elected", ErrNotLeaderOrFollower, time.Second)
+		time.AfterFunc(3*time.Millisecond, func() { elect(1) })
+		want("it is elected", nil, 3*time.Millisecond)
+		synctest.Wait()
 	})
 }
 

@@ -68,6 +68,8 @@ type Partition struct {
 	leaderID       int32
 	leaderEpoch    int32
 	partitionEpoch int32
+	// handedOver is true if this broker was the leader before leaderID.
+	handedOver bool
 	// high is the high watermark while the replica has no role. Invariant (I16): start <= high <= end.
 	high     int64
 	settings topicconfig.Settings
@@ -223,6 +225,9 @@ func (p *Partition) maybeStartEpoch(r registration) bool {
 		return false
 	}
 	p.stopRole()
+	if r.Leader != p.leaderID {
+		p.handedOver = p.leaderID == r.self
+	}
 	p.leaderID, p.leaderEpoch, p.partitionEpoch = r.Leader, r.LeaderEpoch, r.PartitionEpoch
 	p.setFlushRules(r)
 	p.waiters.wakeAll()

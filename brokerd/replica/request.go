@@ -29,6 +29,8 @@ type AppendOptions struct {
 	Origin partlog.Origin
 	// Verification is needed if the batch opens a transaction; see Manager.BeginVerification.
 	Verification partlog.Verification
+	// AwaitRoleUntil lets the append wait for the metadata that makes this replica the leader. Zero means no wait.
+	AwaitRoleUntil time.Time
 }
 
 // MarkerOptions are the options of Manager.AppendMarker.
