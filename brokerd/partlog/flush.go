@@ -3,6 +3,7 @@ package partlog
 import (
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"slices"
 )
@@ -37,14 +38,20 @@ func (l *Log) Flush() error {
 
 // StartFlush starts to write the latest appends to disk, and does not wait. It makes nothing durable. It only makes the
 // next Flush faster, if many logs are flushed together. An I/O error fails the log, so that Flush returns it.
-func (l *Log) StartFlush() {
+func (l *Log) StartFlush() { l.startWrite(startFlushBytesMax) }
+
+// StartWriteback is like StartFlush for any amount of data, and can block while the disk is busy. A caller that appends
+// gigabytes calls it after each append. The kernel would otherwise write them in bursts, which delay all other logs.
+func (l *Log) StartWriteback() { l.startWrite(math.MaxInt64) }
+
+func (l *Log) startWrite(unsyncedMax int64) {
 	if !l.disk.tryLock() {
 		return
 	}
 	defer l.disk.unlock()
 	s := l.view.Load().active()
 	unsynced := s.size.Load() - s.synced
-	if unsynced <= 0 || unsynced > startFlushBytesMax {
+	if unsynced <= 0 || unsynced > unsyncedMax {
 		return
 	}
 	_ = s.withFile(func(file File) error { // if the file cannot be opened, Flush reports that

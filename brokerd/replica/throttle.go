@@ -198,5 +198,7 @@ func (f *fetcher) recordReceived(item fetchItem, c fetchedData) {
 	item.caughtUp = item.lastHigh > 0 && end >= item.lastHigh || c.high-end <= end-max(item.sent.Offset, c.logStart)
 	if item.lastHigh = c.high; item.caughtUp {
 		f.m.copiesIn.release(id)
+	} else if len(c.records) > 0 {
+		item.p.log.StartWriteback()
 	}
 }
