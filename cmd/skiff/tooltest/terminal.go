@@ -1,7 +1,7 @@
 package tooltest
 
 import (
-	"io"
+	"bufio"
 	"os"
 	"regexp"
 	"strconv"
@@ -16,8 +16,13 @@ import (
 type Terminal struct {
 	// File is the side that a command writes to.
 	File     *os.File
+	t        testing.TB
 	received chan string
 }
+
+// endOfOutput tells the reader that it has everything. Closing the terminal cannot do that: Linux may report the end to
+// the reader while the last output is still on its way.
+const endOfOutput = '\x00'
 
 // OpenTerminal returns a terminal of the given size.
 func OpenTerminal(t testing.TB, columns, lines uint16) *Terminal {
@@ -27,11 +32,11 @@ func OpenTerminal(t testing.TB, columns, lines uint16) *Terminal {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { slave.Close() })
-	term := &Terminal{File: slave, received: make(chan string, 1)}
+	term := &Terminal{File: slave, t: t, received: make(chan string, 1)}
 	go func() {
 		defer master.Close()
-		data, _ := io.ReadAll(master) // on Linux, the end of the data is the error EIO
-		term.received <- string(data)
+		data, _ := bufio.NewReader(master).ReadString(endOfOutput) // it fails if the test ends without Close
+		term.received <- strings.TrimSuffix(data, string(endOfOutput))
 	}()
 	if err := pty.Setsize(slave, &pty.Winsize{Cols: columns, Rows: lines}); err != nil {
 		t.Fatal(err)
@@ -45,7 +50,10 @@ var token = regexp.MustCompile(`(?s)\x1b\[(\??\d*)([A-Za-z])|.`)
 // Close closes the terminal and replays what it has received. It returns the text that was visible after each frame of
 // an output.Screen, and at the end.
 func (term *Terminal) Close() (frames []string, final string) {
-	term.File.Close()
+	defer term.File.Close()
+	if _, err := term.File.Write([]byte{endOfOutput}); err != nil {
+		term.t.Fatal(err)
+	}
 	lines, row := []string{""}, 0
 	for _, m := range token.FindAllStringSubmatch(<-term.received, -1) {
 		switch n, _ := strconv.Atoi(m[1]); {
