@@ -21,6 +21,7 @@ const (
 	MarkRemoved  = metadatav1.MarkKind_MARK_KIND_REMOVED
 	MarkDead     = metadatav1.MarkKind_MARK_KIND_DEAD
 	MarkMoved    = metadatav1.MarkKind_MARK_KIND_MOVED
+	MarkVacated  = metadatav1.MarkKind_MARK_KIND_VACATED
 )
 
 // MarkKey says what a mark is about. The broker or the partition need not exist: a mark can outlive both.
@@ -28,11 +29,14 @@ type MarkKey struct {
 	Kind metadatav1.MarkKind
 	// Broker is 0 for MarkMoved.
 	Broker int32
-	// ID is the directory for MarkRemoved and the topic for MarkMoved. Otherwise it is zero.
+	// ID is the directory for MarkRemoved and the topic for a mark of a partition. Otherwise it is zero.
 	ID UUID
-	// Partition is set only for MarkMoved.
+	// Partition is set only for a mark of a partition.
 	Partition int32
 }
+
+// OfPartition reports whether the mark is about a partition.
+func (k MarkKey) OfPartition() bool { return k.Kind == MarkMoved || k.Kind == MarkVacated }
 
 // Mark is a fact that the balancer needs after a failover (ADR 0126). Marks can be compared with ==.
 type Mark struct {
@@ -56,6 +60,8 @@ func (k MarkKey) String() string {
 		return fmt.Sprintf("broker %d counts as dead", k.Broker)
 	case MarkMoved:
 		return fmt.Sprintf("partition %d of topic %s was moved", k.Partition, k.ID)
+	case MarkVacated:
+		return fmt.Sprintf("partition %d of topic %s was moved off broker %d", k.Partition, k.ID, k.Broker)
 	case metadatav1.MarkKind_MARK_KIND_UNSPECIFIED:
 	}
 	return fmt.Sprintf("mark of the unknown kind %d", k.Kind)
@@ -99,11 +105,11 @@ func (img *Image) Removing(broker int32) bool {
 func markFromRecord(r *metadatav1.BalanceMark) (m Mark, err error) {
 	m = Mark{MarkKey{Kind: r.GetKind(), Broker: r.GetBrokerId(), Partition: r.GetPartitionId()}, r.GetTimeMs(), r.GetKeepCertificate(), r.GetByOperator()}
 	switch {
-	case m.Kind < MarkRemoving || m.Kind > MarkMoved:
+	case m.Kind < MarkRemoving || m.Kind > MarkVacated:
 		return m, fmt.Errorf("kind %d is unknown", m.Kind)
 	case m.Broker < 0 || m.Partition < 0 || m.TimeMs < 0:
 		return m, fmt.Errorf("broker %d, partition %d or time %d is negative", m.Broker, m.Partition, m.TimeMs)
-	case m.Kind == MarkRemoved || m.Kind == MarkMoved:
+	case m.Kind == MarkRemoved || m.OfPartition():
 		m.ID, err = requireUUID("id", r.GetId())
 	case len(r.GetId()) > 0:
 		err = fmt.Errorf("a mark of kind %d has no id", m.Kind)

@@ -35,7 +35,7 @@ func TestMarksAreSetReplacedAndDeleted(t *testing.T) {
 		t.Errorf("wrong marks:\n%+v", slices.Collect(sortedValues(w.img.marks)))
 	}
 	for line, want := range map[string]string{
-		"kind=1 broker=2 time=0": "there is no mark", "kind=5": "unknown", "kind=1 broker=-1": "negative", "kind=2": "id", "kind=1 id=3": "has no id",
+		"kind=1 broker=2 time=0": "there is no mark", "kind=6": "unknown", "kind=5": "id", "kind=1 broker=-1": "negative", "kind=2": "id", "kind=1 id=3": "has no id",
 	} {
 		batch := &metadatav1.Batch{Records: []record{parseRecord(t, "mark "+line)}}
 		if _, _, err := FoldBatches(w.img, []*metadatav1.Batch{batch}, w.img.ControllerEpoch()); err == nil || !strings.Contains(err.Error(), want) {

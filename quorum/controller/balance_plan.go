@@ -77,13 +77,16 @@ func (in *BalanceInput) Plan() (*BalancePlan, error) {
 	usage := in.usage.Usage(in.img)
 	o := PlanOptions{
 		Exclude: in.removing, ForcedOnly: in.onlyRemovals, Previous: in.previous,
-		ManualTopics: in.ExcludedTopics, Settled: map[fsm.PartitionID]bool{},
+		ManualTopics: in.ExcludedTopics, Settled: map[fsm.PartitionID]bool{}, Vacated: map[fsm.PartitionID][]int32{},
 	}
 	if !in.onlyRemovals {
 		o.Dead = in.dead
 	}
 	for m := range in.img.Marks(fsm.MarkMoved) {
 		p.reviewMark(m, o.Settled)
+	}
+	for m := range in.img.Marks(fsm.MarkVacated) {
+		p.reviewVacated(m, o.Vacated)
 	}
 	for topic := range in.img.Topics() {
 		for n, part := range topic.Partitions() {
@@ -123,6 +126,20 @@ func (p *BalancePlan) reviewMark(m fsm.Mark, settled map[fsm.PartitionID]bool) {
 	default:
 		p.marks = append(p.marks, fsm.Mark{MarkKey: m.MarkKey})
 	}
+}
+
+// vacatedStays is how long a partition avoids a broker that it has left, as a multiple of balance.replica.stay.ms. The
+// default gives a day. Sizes have changed by then, so a return is a new decision.
+const vacatedStays = 24
+
+// reviewVacated notes a broker that a partition has left, or deletes the mark if it has expired.
+func (p *BalancePlan) reviewVacated(m fsm.Mark, vacated map[fsm.PartitionID][]int32) {
+	if p.now.Sub(time.UnixMilli(m.TimeMs)) >= vacatedStays*p.Stay {
+		p.marks = append(p.marks, fsm.Mark{MarkKey: m.MarkKey})
+		return
+	}
+	id := fsm.PartitionID{Topic: m.ID, Partition: m.Partition}
+	vacated[id] = append(vacated[id], m.Broker)
 }
 
 // reviewPartition notes the partition's running copies, its lagging replicas, and those that must leave.

@@ -20,6 +20,8 @@ const (
 	maxMovesPerRound, maxMarksPerRound = 200, 1_000
 	// maxMovedMarks leaves room for the marks of brokers. Beyond it, a moved partition gets no mark.
 	maxMovedMarks = fsm.MaxMarks / 2
+	// maxVacatedMarks leaves room for the marks of moved partitions, which matter more and expire sooner.
+	maxVacatedMarks = maxMovedMarks / 2
 )
 
 // copies sums up the copies that one broker receives.
@@ -106,6 +108,8 @@ type starter struct {
 	moves   *moving
 	batches []*metadatav1.Batch
 	started []Move
+	// marked counts the marks of the started moves.
+	marked int
 	// refusal is the error of the first move that failed that validation.
 	refusal string
 }
@@ -163,12 +167,26 @@ func (st *starter) start(m Move) bool {
 	if rec == nil {
 		return false
 	}
-	records := []*metadatav1.Record{changeRecord(rec)}
-	if len(m.Added()) > 0 && mayMarkMoves(img, len(st.started)+1) {
-		records = append(records, env.mark(movedKey(m.ID)).Record())
-	}
+	records := append([]*metadatav1.Record{changeRecord(rec)}, st.marksOf(m)...)
 	st.batches, st.started = append(st.batches, env.batches(img, moveReason(m), records)...), append(st.started, m)
 	return true
+}
+
+// marksOf returns the marks that keep later plans from undoing a move. A dead or removed broker gets none, because it
+// must be filled again if it returns.
+func (st *starter) marksOf(m Move) []*metadatav1.Record {
+	img, env := st.moves.img, st.moves.env
+	if len(m.Added()) == 0 || !mayMarkMoves(img, st.marked+1) {
+		return nil
+	}
+	records := []*metadatav1.Record{env.mark(movedKey(m.ID)).Record()}
+	for _, id := range without(m.From, slices.Concat(m.To, st.plan.removing, st.plan.dead)...) {
+		if img.NumMarks()+st.marked+len(records) < maxVacatedMarks {
+			records = append(records, env.mark(fsm.MarkKey{Kind: fsm.MarkVacated, Broker: id, ID: m.ID.Topic, Partition: m.Partition}).Record())
+		}
+	}
+	st.marked += len(records)
+	return records
 }
 
 // giveUpHopeless cancels the moves that cannot finish, so that the next plan can choose other brokers. A move stays if

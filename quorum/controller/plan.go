@@ -24,6 +24,9 @@ type PlanOptions struct {
 	// replicas make only forced moves. Settled ones also leave a disk that is above DiskLimitPercent.
 	Settled      map[fsm.PartitionID]bool
 	ManualTopics []string
+	// Vacated has the brokers that a partition has left recently. It does not return to them to even out the bytes, and
+	// for its topic only if no other replica can go there.
+	Vacated map[fsm.PartitionID][]int32
 	// Previous is the plan whose first moves have begun, or nil. The search starts from its other moves. A search from
 	// scratch may aim at another assignment, which wastes the moves so far.
 	Previous *Proposal

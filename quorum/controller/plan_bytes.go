@@ -67,7 +67,7 @@ func (p *planner) shiftBytes(t *transfer) (bool, func(*plannedBroker) bool) {
 //	swap    p: from -> to,  q: to -> from
 func (t *transfer) explore(first replicaStep, deep bool) {
 	topic := first.part.topic
-	spare, direct := topic.count(t.from) > topic.count(t.to), !first.part.isOn(t.to)
+	spare, direct := topic.count(t.from) > topic.count(t.to), !first.part.isOn(t.to) && !first.undoes()
 	if spare && direct {
 		t.consider(first, replicaStep{})
 	}

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -210,6 +211,8 @@ func (s *topicSpread) choose(from, to *plannedBroker) choice {
 		miss := max(step.part.weight-ideal, ideal-step.part.weight)
 		if cost := step.cost(); cost <= 0 {
 			miss = cost - 1
+		} else if step.undoes() {
+			miss = math.MaxInt64
 		}
 		if !c.found || miss < bestMiss {
 			c.replicaStep, c.at, c.found, bestMiss = step, c.seen, true, miss

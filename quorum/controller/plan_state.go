@@ -65,6 +65,8 @@ type plannedPartition struct {
 	id    int32
 	// from is the current replica list, and to the planned one.
 	from, to []*plannedBroker
+	// vacated is the partition's entry in PlanOptions.Vacated.
+	vacated []int32
 	// weight is the size, or 1 if the plan counts replicas. It is never 0, so that no move is free.
 	size, weight int64
 	// pinned allows only forced moves of the current replicas. fixed also keeps their order.
@@ -149,6 +151,7 @@ func (p *planner) loadTopic(topic *fsm.Topic, usage Usage) {
 		part.offline = state.Leader == fsm.NoLeader
 		part.fixed = manual || running || part.offline
 		part.pinned = part.fixed || p.ForcedOnly || p.Settled[part.key()]
+		part.vacated = p.Vacated[part.key()]
 		p.moving = p.moving || running
 		p.loadReplicas(part, &state, usage)
 	}
@@ -293,9 +296,14 @@ func (part *plannedPartition) mayLeave(b *plannedBroker) bool {
 	return part.isOn(b) && (!part.pinned || !part.wasOn(b))
 }
 
-// allowed reports whether an unforced step is possible. It does not check the room.
+// undoes reports whether the step would copy a replica back to a broker that it has left recently.
+func (s replicaStep) undoes() bool {
+	return slices.Contains(s.part.vacated, s.to.id) && !s.part.wasOn(s.to)
+}
+
+// allowed reports whether a step for bytes is possible. It does not check the room.
 func (s replicaStep) allowed() bool {
-	return !s.part.isOn(s.to) && s.part.mayLeave(s.from) && s.keepsRacks()
+	return !s.part.isOn(s.to) && s.part.mayLeave(s.from) && s.keepsRacks() && !s.undoes()
 }
 
 // cost returns the weight that the step adds to what the plan copies. It is negative if a replica returns to a broker

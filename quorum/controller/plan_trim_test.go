@@ -80,3 +80,32 @@ func TestBrokersThatCannotBeEvenMakeNoSmallMoves(t *testing.T) {
 		t.Fatalf("%+v", p.Moves)
 	}
 }
+
+func TestPartitionAvoidsABrokerThatItHasLeft(t *testing.T) {
+	t.Parallel()
+	f := newPlanFixture(t, "..")
+	f.singles(1, 4, 10*planGiB)
+	o := PlanOptions{Vacated: map[fsm.PartitionID][]int32{}}
+	for id := range f.sizes {
+		o.Vacated[id] = []int32{2}
+	}
+	if f.wantNoMoves(f.plan(o)); len(f.plan(PlanOptions{}).Moves) != 2 {
+		t.Fatal("the bytes need no move, so the test proves nothing")
+	}
+	if o.Dead = []int32{1}; len(f.plan(o).Moves) != 4 {
+		t.Fatalf("the replicas of a dead broker must return: %+v", f.plan(o))
+	}
+}
+
+func TestReplicaReturnsForItsTopicOnlyIfNoOtherCanGo(t *testing.T) {
+	t.Parallel()
+	f := newPlanFixture(t, "..")
+	f.topic("foo", 3, striped(planGiB, 1, 1))
+	o := PlanOptions{Vacated: map[fsm.PartitionID][]int32{f.key("foo", 0): {2}, f.key("foo", 1): {2}}}
+	if moves := f.plan(o).Moves; len(moves) != 1 || moves[0].Partition != 2 {
+		t.Fatalf("%+v", moves)
+	}
+	if o.Vacated[f.key("foo", 2)] = []int32{2}; len(f.plan(o).Moves) != 1 {
+		t.Fatalf("%+v", f.plan(o).Moves)
+	}
+}

@@ -160,6 +160,9 @@ func (w *world) markText(m *metadatav1.BalanceMark) string {
 	if m.GetKind() == fsm.MarkMoved {
 		subject = fmt.Sprintf("%s-%d", w.topicName(m.GetId()), m.GetPartitionId())
 	}
+	if m.GetKind() == fsm.MarkVacated {
+		subject = fmt.Sprintf("%s-%d on %s", w.topicName(m.GetId()), m.GetPartitionId(), subject)
+	}
 	kind := strings.ToLower(strings.TrimPrefix(m.GetKind().String(), "MARK_KIND_"))
 	return fmt.Sprintf("%smark %s: %s%s", when(m.GetTimeMs() == 0, "delete "), subject, kind, when(m.GetByOperator(), " by an operator"))
 }

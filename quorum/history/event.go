@@ -106,7 +106,7 @@ func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.His
 		}
 	}
 	for _, key := range d.Marks {
-		if key.Kind != fsm.MarkMoved && !f.Registrations && (f.all() || slices.Contains(f.Brokers, key.Broker)) {
+		if !key.OfPartition() && !f.Registrations && (f.all() || slices.Contains(f.Brokers, key.Broker)) {
 			list = append(list, markChange(key, after))
 		}
 	}

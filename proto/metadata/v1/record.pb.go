@@ -137,6 +137,7 @@ const (
 	MarkKind_MARK_KIND_REMOVED     MarkKind = 2 // the directory belonged to a removed broker, and cannot register again
 	MarkKind_MARK_KIND_DEAD        MarkKind = 3 // the broker stayed fenced for balance.dead.broker.ms
 	MarkKind_MARK_KIND_MOVED       MarkKind = 4 // the partition was being reassigned at time_ms
+	MarkKind_MARK_KIND_VACATED     MarkKind = 5 // the balancer began to move the partition off the broker at time_ms
 )
 
 // Enum value maps for MarkKind.
@@ -147,6 +148,7 @@ var (
 		2: "MARK_KIND_REMOVED",
 		3: "MARK_KIND_DEAD",
 		4: "MARK_KIND_MOVED",
+		5: "MARK_KIND_VACATED",
 	}
 	MarkKind_value = map[string]int32{
 		"MARK_KIND_UNSPECIFIED": 0,
@@ -154,6 +156,7 @@ var (
 		"MARK_KIND_REMOVED":     2,
 		"MARK_KIND_DEAD":        3,
 		"MARK_KIND_MOVED":       4,
+		"MARK_KIND_VACATED":     5,
 	}
 )
 
@@ -3077,7 +3080,7 @@ type AccessControlEntry struct {
 	PatternType int32 `protobuf:"varint,4,opt,name=pattern_type,json=patternType,proto3" json:"pattern_type,omitempty"`
 	// principal with its type, for example "User:alice".
 	Principal string `protobuf:"bytes,5,opt,name=principal,proto3" json:"principal,omitempty"`
-	// host is an IP address or "*".
+	// host is an IP address, a range such as 10.0.0.0/8, or "*".
 	Host string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
 	// operation: 2 all, 3 read, 4 write, 5 create, 6 delete, 7 alter, 8 describe, 9 cluster action, 10 describe configs,
 	// 11 alter configs, 12 idempotent write, 13 create tokens, 14 describe tokens.
@@ -3659,9 +3662,10 @@ type BalanceMark struct {
 	Kind MarkKind `protobuf:"varint,1,opt,name=kind,proto3,enum=metadata.v1.MarkKind" json:"kind,omitempty"`
 	// broker_id is 0 for MARK_KIND_MOVED.
 	BrokerId int32 `protobuf:"varint,2,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
-	// id (16 bytes) is the directory for MARK_KIND_REMOVED and the topic for MARK_KIND_MOVED. Otherwise it is empty.
+	// id (16 bytes) is the directory for MARK_KIND_REMOVED and the topic for MARK_KIND_MOVED and MARK_KIND_VACATED.
+	// Otherwise it is empty.
 	Id []byte `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
-	// partition_id is set only for MARK_KIND_MOVED.
+	// partition_id is set only for MARK_KIND_MOVED and MARK_KIND_VACATED.
 	PartitionId int32 `protobuf:"varint,4,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// time_ms is when the mark was set, milliseconds since 1970 UTC. 0 deletes the mark.
 	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
@@ -4055,13 +4059,14 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	" CONFIG_RESOURCE_TYPE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONFIG_RESOURCE_TYPE_TOPIC\x10\x02\x12\x1f\n" +
 	"\x1bCONFIG_RESOURCE_TYPE_BROKER\x10\x04\x12\x1e\n" +
-	"\x1aCONFIG_RESOURCE_TYPE_GROUP\x10 *}\n" +
+	"\x1aCONFIG_RESOURCE_TYPE_GROUP\x10 *\x94\x01\n" +
 	"\bMarkKind\x12\x19\n" +
 	"\x15MARK_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12MARK_KIND_REMOVING\x10\x01\x12\x15\n" +
 	"\x11MARK_KIND_REMOVED\x10\x02\x12\x12\n" +
 	"\x0eMARK_KIND_DEAD\x10\x03\x12\x13\n" +
-	"\x0fMARK_KIND_MOVED\x10\x04B7Z5github.com/skiffmq/skiff/proto/metadata/v1;metadatav1b\x06proto3"
+	"\x0fMARK_KIND_MOVED\x10\x04\x12\x15\n" +
+	"\x11MARK_KIND_VACATED\x10\x05B7Z5github.com/skiffmq/skiff/proto/metadata/v1;metadatav1b\x06proto3"
 
 var (
 	file_metadata_v1_record_proto_rawDescOnce sync.Once
