@@ -26,11 +26,6 @@ func (l *leveler) apart(from, to *plannedBroker) bool {
 	return difference > 1 && float64(difference) > l.share*float64(l.load[from.index])
 }
 
-func (l *leveler) less(a, b *plannedBroker) bool {
-	x, y := l.load[a.index], l.load[b.index]
-	return x < y || x == y && l.weights != nil && l.weights[a.index] < l.weights[b.index]
-}
-
 // run shifts load from the fullest broker to the emptiest that can take some.
 //
 // It compares pairs and needs no average, which racks and disks of unequal size may put out of reach. It ends because
@@ -46,22 +41,22 @@ func (l *leveler) sweep() (shifted bool) {
 	if len(l.brokers) == 0 {
 		return false
 	}
-	least := l.extreme(l.brokers, false)
+	least := l.extreme(l.brokers, nil, emptiest)
 	var sources []*plannedBroker
 	for _, b := range l.brokers {
 		if l.apart(b, least) {
 			sources = append(sources, b)
 		}
 	}
-	narrowed := map[*plannedBroker][]*plannedBroker{} // the remaining destinations of a source that has failed
+	failed := map[*plannedBroker][]bool{} // the destinations that a source has given up, by index
 	for len(sources) > 0 {
-		from := l.extreme(sources, true)
-		targets, isNarrowed := narrowed[from]
-		if !isNarrowed {
-			targets = l.brokers
-		}
-		to := l.extreme(targets, false) // never empty: it has from
+		from := l.extreme(sources, nil, fullest)
+		skip := failed[from]
+		to := l.extreme(l.brokers, skip, emptiest) // never nil: from is not skipped
 		if !l.apart(from, to) {
+			if skip == nil { // the other sources are even closer to the emptiest broker
+				break
+			}
 			sources = slices.DeleteFunc(sources, func(b *plannedBroker) bool { return b == from })
 			continue
 		}
@@ -69,22 +64,38 @@ func (l *leveler) sweep() (shifted bool) {
 		if shifted = shifted || ok; ok {
 			continue
 		}
-		if !isNarrowed {
-			targets = slices.Clone(targets)
+		if skip == nil {
+			skip = make([]bool, len(l.load))
+			failed[from] = skip
 		}
-		narrowed[from] = slices.DeleteFunc(targets, func(b *plannedBroker) bool {
-			return b == to || b != from && hopeless != nil && hopeless(b)
-		})
+		if hopeless != nil {
+			for _, b := range l.brokers {
+				skip[b.index] = skip[b.index] || hopeless(b)
+			}
+		}
+		skip[from.index], skip[to.index] = false, true
 	}
 	return shifted
 }
 
-// extreme returns the first broker with the most load, or with the least.
-func (l *leveler) extreme(brokers []*plannedBroker, most bool) *plannedBroker {
-	best := brokers[0]
-	for _, b := range brokers[1:] {
-		if most && l.less(best, b) || !most && l.less(b, best) {
-			best = b
+// The signs for leveler.extreme.
+const emptiest, fullest = 1, -1
+
+// extreme returns the first of the emptiest or fullest brokers. skip is by index, and may be nil.
+//
+// A large plan spends much of its time here. Equal loads are common, so the tie is broken without a branch.
+func (l *leveler) extreme(brokers []*plannedBroker, skip []bool, sign int64) (best *plannedBroker) {
+	loads, weights := l.load, l.weights
+	if weights == nil {
+		weights = loads
+	}
+	bestLoad, bestWeight := int64(math.MaxInt64-1), int64(0)
+	for _, b := range brokers {
+		if skip != nil && skip[b.index] {
+			continue
+		}
+		if load, weight := sign*loads[b.index], sign*weights[b.index]; load < bestLoad+int64(index(weight < bestWeight)) {
+			best, bestLoad, bestWeight = b, load, weight
 		}
 	}
 	return best

@@ -86,6 +86,7 @@ const (
 
 func newPlanner(img *fsm.Image, usage Usage, o PlanOptions) *planner {
 	p := &planner{PlanOptions: o, img: img, byID: map[int32]*plannedBroker{}, effort: planEffort}
+	p.parts = make([]*plannedPartition, 0, img.NumPartitions())
 	racks := map[string]int{}
 	for info := range img.Brokers() {
 		b := p.broker(info.ID)

@@ -66,7 +66,7 @@ func (p *planner) trim() bool {
 }
 
 func newTrimmer(p *planner) *trimmer {
-	t := &trimmer{planner: p, dice: dice(p.trials), tight: make([]bool, len(p.brokers))}
+	t := &trimmer{planner: p, dice: dice(p.trials), tight: make([]bool, len(p.brokers)), movable: make([]*plannedPartition, 0, len(p.parts))}
 	var largest, copied int64
 	for _, part := range p.parts {
 		largest, part.topic.spans = max(largest, part.size), nil
