@@ -13,7 +13,7 @@ import (
 const (
 	// copyPoll is how often a copy that waits for a place asks again, both here and at its leader.
 	copyPoll = 50 * time.Millisecond
-	// copyStep is the time for which one round of transfers pays: 256 KiB at 32 MiB/s. Producers wait while the brokers
+	// copyStep is the time for which one round of transfers pays: 128 KiB at 16 MiB/s. Producers wait while the brokers
 	// handle a transfer, so many small ones delay them less than a few large ones.
 	copyStep = 8 * time.Millisecond
 	// copyBytesMin is the unit of a transfer's size. So the size is never one of the signals, such as fetchBytesLow.

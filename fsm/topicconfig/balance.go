@@ -39,7 +39,7 @@ var balanceKeys = []Key{
 	},
 	{
 		Name: BalanceReplicaStayMs, Type: TypeInt, Default: "3600000", Unlisted: true, min: 0, max: math.MaxInt32,
-		Doc: "How long the balancer leaves a partition alone after it was moved, in milliseconds. A dead or removed broker is emptied anyway.",
+		Doc: "How long the balancer leaves a partition alone after it was moved, in milliseconds. For 24 times as long, the partition avoids the broker that it left. A dead or removed broker is emptied anyway.",
 	},
 	{
 		Name: BalanceExcludedTopics, Type: TypeList, Unlisted: true, check: validateTopicNames,
