@@ -81,7 +81,7 @@ suite() {
 	long/recoveries) ## destroy two of three quorum disks in 20 random runs, and check each recovery report
 		verbose 20m TestTwoOfThreeDisksAreDestroyed ./test/operations -test.parallel 4 -recoveries 20
 		;;
-	long/balancing) ## balance STARTS=1000 random clusters in virtual time, and compare the copied bytes with a lower bound; start 775 still fails (SEED)
+	long/balancing) ## balance STARTS=1000 random clusters in virtual time, and compare the copied bytes with a lower bound (SEED)
 		verbose 60m TestBalancerEndsSafelyAndCopiesLittle ./test/sim/balancing -starts "${STARTS:-1000}" -first "${SEED:-0}"
 		;;
 	long/autojoin) ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
