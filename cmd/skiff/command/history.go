@@ -75,7 +75,7 @@ func historyRequest(args []string, since, until moment) (*quorumv1.HistoryReques
 		}
 		req.BrokerId = &id
 	case len(args) == 2:
-		return nil, exit.Usage("for a topic, pass only its name: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+		return nil, exit.Usage("for a topic or a partition, pass only its name: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
 	case len(args) == 1:
 		topic, partition, err := parseSubject(args[0])
 		if err != nil {
