@@ -132,9 +132,11 @@ func (p *BalancePlan) reviewMark(m fsm.Mark, settled map[fsm.PartitionID]bool) {
 // default gives a day. Sizes have changed by then, so a return is a new decision.
 const vacatedStays = 24
 
-// reviewVacated notes a broker that a partition has left, or deletes the mark if it has expired.
+// reviewVacated notes a broker that a partition has left, or deletes the mark if it has expired. A dead or removed
+// broker loses its marks, because it must be filled again if it returns.
 func (p *BalancePlan) reviewVacated(m fsm.Mark, vacated map[fsm.PartitionID][]int32) {
-	if p.now.Sub(time.UnixMilli(m.TimeMs)) >= vacatedStays*p.Stay {
+	gone := !p.brokers[m.Broker].registered || p.img.Removing(m.Broker) || slices.Contains(p.dead, m.Broker)
+	if gone || p.now.Sub(time.UnixMilli(m.TimeMs)) >= vacatedStays*p.Stay {
 		p.marks = append(p.marks, fsm.Mark{MarkKey: m.MarkKey})
 		return
 	}

@@ -172,8 +172,8 @@ func (st *starter) start(m Move) bool {
 	return true
 }
 
-// marksOf returns the marks that keep later plans from undoing a move. A dead or removed broker gets none, because it
-// must be filled again if it returns.
+// marksOf returns the marks that keep later plans from undoing a move. A dead or removed broker gets none; see
+// reviewVacated.
 func (st *starter) marksOf(m Move) []*metadatav1.Record {
 	img, env := st.moves.img, st.moves.env
 	if len(m.Added()) == 0 || !mayMarkMoves(img, st.marked+1) {

@@ -25,7 +25,8 @@ type PlanOptions struct {
 	Settled      map[fsm.PartitionID]bool
 	ManualTopics []string
 	// Vacated has the brokers that a partition has left recently. It does not return to them to even out the bytes, and
-	// for its topic only if no other replica can go there.
+	// for its topic only if no other replica can go there. A broker with less than two thirds of the average is not
+	// avoided: something has changed since, for example a topic was deleted.
 	Vacated map[fsm.PartitionID][]int32
 	// Previous is the plan whose first moves have begun, or nil. The search starts from its other moves. A search from
 	// scratch may aim at another assignment, which wastes the moves so far.

@@ -218,7 +218,7 @@ func (s *topicSpread) choose(from, to *plannedBroker) choice {
 		if c.rackOpen = true; step.part.isOn(to) || !s.fits(step, replicaStep{}, fillEven) {
 			continue
 		}
-		compared++
+		compared += index(!step.undoes())
 		miss := max(step.part.weight-ideal, ideal-step.part.weight)
 		if cost := step.cost(); cost <= 0 {
 			miss = cost - 1

@@ -38,6 +38,8 @@ type plannedBroker struct {
 	// info is nil if the broker is not registered.
 	info *fsm.Broker
 	open bool
+	// starved is set if the broker starts with less than two thirds of the average weight.
+	starved bool
 	// gone is the reason to empty the broker, or "".
 	gone MoveCode
 	// disks lists the broker's file systems, and landing those that may get a new replica.
@@ -115,7 +117,18 @@ func newPlanner(img *fsm.Image, usage Usage, o PlanOptions) *planner {
 		d.setLimits()
 	}
 	p.weigh()
+	p.findStarved()
 	return p
+}
+
+func (p *planner) findStarved() {
+	var total int64
+	for _, b := range p.open {
+		total += p.weights[b.index]
+	}
+	for _, b := range p.open {
+		b.starved = 3*p.weights[b.index] < 2*total/int64(len(p.open))
+	}
 }
 
 // broker returns the broker with the id. A new one counts as unregistered.
@@ -297,9 +310,9 @@ func (part *plannedPartition) mayLeave(b *plannedBroker) bool {
 	return part.isOn(b) && (!part.pinned || !part.wasOn(b))
 }
 
-// undoes reports whether the step would copy a replica back to a broker that it has left recently.
+// undoes reports whether the step would copy a replica back to a broker that it has left recently, and avoids.
 func (s replicaStep) undoes() bool {
-	return slices.Contains(s.part.vacated, s.to.id) && !s.part.wasOn(s.to)
+	return slices.Contains(s.part.vacated, s.to.id) && !s.to.starved && !s.part.wasOn(s.to)
 }
 
 // allowed reports whether a step for bytes is possible. It does not check the room.

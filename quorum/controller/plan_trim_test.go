@@ -84,28 +84,40 @@ func TestBrokersThatCannotBeEvenMakeNoSmallMoves(t *testing.T) {
 func TestPartitionAvoidsABrokerThatItHasLeft(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "..")
-	f.singles(1, 4, 10*planGiB)
+	f.singles(1, 6, 10*planGiB)
 	o := PlanOptions{Vacated: map[fsm.PartitionID][]int32{}}
 	for id := range f.sizes {
 		o.Vacated[id] = []int32{2}
 	}
-	if f.wantNoMoves(f.plan(o)); len(f.plan(PlanOptions{}).Moves) != 2 {
+	if moves := f.plan(o).Moves; len(moves) != 3 {
+		t.Fatalf("an empty broker must be filled: %+v", moves)
+	}
+	f.singles(2, 1, 40*planGiB)
+	if f.wantNoMoves(f.plan(o)); len(f.plan(PlanOptions{}).Moves) != 1 {
 		t.Fatal("the bytes need no move, so the test proves nothing")
 	}
-	if o.Dead = []int32{1}; len(f.plan(o).Moves) != 4 {
+	if o.Dead = []int32{1}; len(f.plan(o).Moves) != 6 {
 		t.Fatalf("the replicas of a dead broker must return: %+v", f.plan(o))
 	}
 }
 
+// The topic has more replicas than a search compares.
 func TestReplicaReturnsForItsTopicOnlyIfNoOtherCanGo(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "..")
-	f.topic("foo", 3, striped(planGiB, 1, 1))
-	o := PlanOptions{Vacated: map[fsm.PartitionID][]int32{f.key("foo", 0): {2}, f.key("foo", 1): {2}}}
-	if moves := f.plan(o).Moves; len(moves) != 1 || moves[0].Partition != 2 {
-		t.Fatalf("%+v", moves)
-	}
-	if o.Vacated[f.key("foo", 2)] = []int32{2}; len(f.plan(o).Moves) != 1 {
-		t.Fatalf("%+v", f.plan(o).Moves)
+	f.topic("foo", 1200, striped(0, 1, 1))
+	f.topic("large", 2, striped(100*planGiB, 2, 1))
+	for vacated, want := range map[int]int{600: 0, 1200: 600} {
+		o, returns := PlanOptions{Vacated: map[fsm.PartitionID][]int32{}}, 0
+		for i := range vacated {
+			o.Vacated[f.key("foo", i)] = []int32{2}
+		}
+		moves := f.plan(o).Moves
+		for _, m := range moves {
+			returns += len(o.Vacated[m.ID])
+		}
+		if len(moves) != 600 || returns != want {
+			t.Errorf("%d have left broker 2: got %d moves and %d returns, want 600 and %d", vacated, len(moves), returns, want)
+		}
 	}
 }
