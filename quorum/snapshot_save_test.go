@@ -6,12 +6,14 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -121,6 +123,9 @@ func TestReceiversThatDoNotReadAreFewAndCutOff(t *testing.T) {
 		if client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED {
 			t.Errorf("one too many: %v", err)
 		}
+		if _, err := tool.ImageAsOf(t.Context(), c.Nodes[0].Addr, nil); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED {
+			t.Errorf("a read that retries must give up: %v", err)
+		}
 		time.Sleep(61 * time.Second)
 		if _, err := tool.SaveSnapshot(t.Context(), c.Nodes[0].Addr, io.Discard, nil); err != nil {
 			t.Errorf("after a minute: %v", err)
@@ -131,6 +136,29 @@ func TestReceiversThatDoNotReadAreFewAndCutOff(t *testing.T) {
 				t.Error("a receiver that did not read got a whole snapshot")
 			}
 		}
+	})
+}
+
+// Several consoles and commands can read at the same moment. `skiff doctor` must not report that as a problem.
+func TestReadsBeyondTheLimitOfANodeAreRetried(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 1, nil)
+		tool, addr := toolOf(t, c), c.Active().Addr
+		check := func(_ any, err error) {
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		var all sync.WaitGroup
+		for range 60 {
+			all.Go(func() { check(tool.PublicImage(t.Context(), addr, nil)) })
+			all.Go(func() { check(tool.ImageAsOf(t.Context(), addr, nil)) })
+			all.Go(func() {
+				check(tool.History(t.Context(), addr, &quorumv1.HistoryRequest{}, func(*quorumv1.HistoryResponse) error { return nil }))
+			})
+		}
+		all.Wait()
 	})
 }
 

@@ -81,7 +81,11 @@ func callAll(t *testing.T, c *Cluster, name string, before int64, healthy bool) 
 		})
 		all.Go(func() {
 			r, err := c.Doctor(ctx)
-			check("Doctor", r, err, func() bool { return r.Healthy == healthy && strings.Contains(r.text(), "brokers are active") })
+			if err != nil {
+				t.Errorf("Doctor with %s: %v", name, err)
+			} else if r.Healthy != healthy || !strings.Contains(r.text(), "brokers are active") {
+				t.Errorf("Doctor with %s: healthy is %t, want %t: %s", name, r.Healthy, healthy, r.text())
+			}
 		})
 		all.Go(func() {
 			r, err := c.Explain(ctx, Question{Topic: name})

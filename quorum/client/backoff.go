@@ -4,6 +4,8 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
 const (
@@ -44,3 +46,17 @@ func (p *backoff) wait(ctx context.Context, wake <-chan struct{}) bool {
 
 // reset is called after a success.
 func (p *backoff) reset() { p.since = time.Time{} }
+
+// retryOverloaded repeats a read while the node refuses it with OVERLOADED, for at most attemptTimeout. A node serves
+// few reads at a time, but most take milliseconds. It refuses before it sends anything, so read has no partial result.
+func retryOverloaded[T any](ctx context.Context, read func() (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	var p backoff
+	for {
+		result, err := read()
+		if CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED || !p.wait(ctx, nil) {
+			return result, err
+		}
+	}
+}

@@ -52,8 +52,13 @@ func (c *Client) ListHealth(ctx context.Context, addr string) ([]*quorumv1.Healt
 	return resp.GetReports(), nil
 }
 
-// PublicImage returns [fsm.Image.Public] of the node at addr. asOf may be nil.
+// PublicImage returns [fsm.Image.Public] of the node at addr. asOf may be nil. It retries for a few seconds if the
+// node is overloaded.
 func (c *Client) PublicImage(ctx context.Context, addr string, asOf *quorumv1.AsOf) (*fsm.Image, error) {
+	return retryOverloaded(ctx, func() (*fsm.Image, error) { return c.publicImage(ctx, addr, asOf) })
+}
+
+func (c *Client) publicImage(ctx context.Context, addr string, asOf *quorumv1.AsOf) (*fsm.Image, error) {
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
 	conn, err := c.pool.get(addr)

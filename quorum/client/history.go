@@ -11,8 +11,12 @@ import (
 )
 
 // History reads the history of the quorum node at addr and calls each for the events and gaps, oldest first. After an
-// error the result is incomplete. A rejection is an *Error.
+// error the result is incomplete. A rejection is an *Error. It retries for a few seconds if the node is overloaded.
 func (c *Client) History(ctx context.Context, addr string, req *quorumv1.HistoryRequest, each func(*quorumv1.HistoryResponse) error) (*quorumv1.HistoryEnd, error) {
+	return retryOverloaded(ctx, func() (*quorumv1.HistoryEnd, error) { return c.history(ctx, addr, req, each) })
+}
+
+func (c *Client) history(ctx context.Context, addr string, req *quorumv1.HistoryRequest, each func(*quorumv1.HistoryResponse) error) (*quorumv1.HistoryEnd, error) {
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
 	conn, err := c.pool.get(addr)
@@ -48,8 +52,13 @@ func historyFailed(addr string, err error) error {
 	return fmt.Errorf("history from %s: %w", addr, err)
 }
 
-// ImageAsOf fetches and verifies the metadata as of an earlier time or offset from the quorum node at addr.
+// ImageAsOf fetches and verifies the metadata as of an earlier time or offset from the quorum node at addr. It
+// retries for a few seconds if the node is overloaded.
 func (c *Client) ImageAsOf(ctx context.Context, addr string, at *quorumv1.AsOf) (*fsm.Image, error) {
+	return retryOverloaded(ctx, func() (*fsm.Image, error) { return c.imageAsOf(ctx, addr, at) })
+}
+
+func (c *Client) imageAsOf(ctx context.Context, addr string, at *quorumv1.AsOf) (*fsm.Image, error) {
 	r, w := io.Pipe()
 	received := make(chan error, 1)
 	go func() {
