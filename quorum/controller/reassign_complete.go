@@ -26,13 +26,13 @@ func (c *change) maybeCompleteReassignment() {
 	if len(c.adding) < len(c.removing) {
 		required = replicas
 	}
+	if c.election == electUnclean && !slices.ContainsFunc(isr, c.mayLead) {
+		return
+	}
 	if len(isr) < min(c.minISR, len(replicas)) {
 		return
 	}
 	if len(isr) == 0 || !containsAll(isr, required) {
-		return
-	}
-	if c.election == electUnclean && !slices.ContainsFunc(isr, c.mayLead) {
 		return
 	}
 	c.isr, c.replicas, c.adding, c.removing = isr, replicas, nil, nil
