@@ -164,14 +164,22 @@ func (x *txnLog) wantCommitted(want string) {
 	}
 }
 
+// emptyReadError is the offset at which consume got no records.
+type emptyReadError int64
+
+func (e emptyReadError) Error() string { return fmt.Sprintf("no records at offset %d", int64(e)) }
+
 // consume reads up to r.UpTo like a Java consumer with read_committed. It keeps nothing but its position between two
 // fetches.
 func consume(l *partlog.Log, r partlog.ReadRequest) (found []entry, err error) {
 	r.MinOneBatch, r.SkipEmpty, r.ListAborted = true, true, true
 	for r.Offset < r.UpTo {
 		info, err := l.ReadWith(r)
-		if err != nil || len(info.Records) == 0 {
-			return found, fmt.Errorf("no records at offset %d: %w", r.Offset, err)
+		if err != nil {
+			return found, fmt.Errorf("read at offset %d: %w", r.Offset, err)
+		}
+		if len(info.Records) == 0 {
+			return found, emptyReadError(r.Offset)
 		}
 		skipping := map[int64]bool{}
 		for batch := range recordbatch.Split(info.Records) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"testing"
@@ -258,6 +259,17 @@ func TestACopiedDeleteHorizonDoesNotRemoveANeededMarker(t *testing.T) {
 	}
 }
 
+// compactedAcross reports whether one empty batch now covers offset and upTo, an earlier last stable offset. A read up
+// to upTo then returns nothing. The consumer's next fetch has the current last stable offset, and gets the batch.
+func compactedAcross(l *partlog.Log, offset, upTo int64) bool {
+	info, err := l.Read(offset, 1, math.MaxInt64, true)
+	if err != nil {
+		return false
+	}
+	h, err := recordbatch.Parse(info.Records)
+	return err == nil && h.RecordCount == 0 && h.LastOffset() >= upTo && h.LastOffset() < l.LastStableOffset(l.EndOffset())
+}
+
 // The readers take no lock, so each must get a list that fits its records while compaction replaces both.
 func TestReadCommittedDuringCompaction(t *testing.T) {
 	t.Parallel()
@@ -275,7 +287,11 @@ func TestReadCommittedDuringCompaction(t *testing.T) {
 					return
 				default:
 				}
-				found, err := consume(x.l, partlog.ReadRequest{MaxBytes: 300, UpTo: x.l.LastStableOffset(x.l.EndOffset())})
+				upTo := x.l.LastStableOffset(x.l.EndOffset())
+				found, err := consume(x.l, partlog.ReadRequest{MaxBytes: 300, UpTo: upTo})
+				if at, ok := errors.AsType[emptyReadError](err); ok && compactedAcross(x.l, int64(at), upTo) {
+					err = nil
+				}
 				for i, e := range found {
 					if e.key != fmt.Sprint("committed", i) {
 						err = fmt.Errorf("record %d is %+v", i, e)
