@@ -45,7 +45,7 @@ func (c *Cluster) WithAdminAt(ctx context.Context, img *fsm.Image, do func(conte
 	if err != nil {
 		return servers.Warnings, err
 	}
-	cl, err := c.kafkaClient(servers.Value)
+	cl, err := c.kafkaClient(ctx, servers.Value)
 	if err != nil {
 		return servers.Warnings, err
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
@@ -76,7 +77,9 @@ type Cluster struct {
 	// kafka is nil until the first call to a broker. servers are its bootstrap servers.
 	kafka   *kgo.Client
 	servers []string
-	closed  bool
+	// outdated is true from a change of servers until the client has reloaded its list of brokers.
+	outdated bool
+	closed   bool
 }
 
 // New returns a Cluster. It connects on first use.
@@ -132,22 +135,39 @@ func (c *Cluster) identify(ctx context.Context) error {
 	return err
 }
 
-// kafkaClient returns the Kafka client. It replaces the bootstrap servers, because all brokers may have been replaced.
-func (c *Cluster) kafkaClient(servers []string) (_ *kgo.Client, err error) {
+// kafkaClient returns the Kafka client. If the live brokers have changed, it first reloads the client's list of brokers.
+// franz-go would keep a dead broker for minutes, and fails a request if it picks that broker twice in a row.
+func (c *Cluster) kafkaClient(ctx context.Context, servers []string) (*kgo.Client, error) {
+	cl, outdated, err := c.useServers(servers)
+	if err != nil || !outdated {
+		return cl, err
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	if _, err := req.RequestWith(ctx, cl); err == nil { // otherwise the caller's own request reports what is wrong
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.outdated = c.outdated && !slices.Equal(servers, c.servers)
+	}
+	return cl, nil
+}
+
+// useServers creates the Kafka client or replaces its bootstrap servers, because all brokers may have been replaced.
+func (c *Cluster) useServers(servers []string) (_ *kgo.Client, outdated bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return nil, kgo.ErrClientClosed
+		return nil, false, kgo.ErrClientClosed
 	}
 	if c.kafka == nil {
 		c.kafka, err = c.cfg.DialBrokers(servers)
 	} else if !slices.Equal(servers, c.servers) {
-		err = c.kafka.UpdateSeedBrokers(servers...)
+		c.outdated, err = true, c.kafka.UpdateSeedBrokers(servers...)
 	}
 	if err == nil {
 		c.servers = servers
 	}
-	return c.kafka, err
+	return c.kafka, c.outdated, err
 }
 
 // bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials. If img is

@@ -154,3 +154,32 @@ func TestOneClusterServesConcurrentCallsThroughFailures(t *testing.T) {
 		}
 	})
 }
+
+func TestClientForgetsADeadBrokerBeforeTheNextCall(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 3, nil)
+		cluster := New(configOf(c.Quorum))
+		defer cluster.Close()
+		known := func() (brokers int) {
+			_, err := cluster.WithAdmin(t.Context(), func(ctx context.Context, a *Admin) error {
+				brokers = len(a.Kafka.DiscoveredBrokers())
+				_, err := a.BrokerMetadata(ctx)
+				return err
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return brokers
+		}
+		known()
+		if got := known(); got != 3 {
+			t.Fatalf("the client has %d brokers, want 3", got)
+		}
+		c.Crash(c.Broker(1))
+		time.Sleep(20 * time.Second)
+		if got := known(); got != 2 {
+			t.Errorf("the client has %d brokers after one has died, want 2", got)
+		}
+	})
+}
