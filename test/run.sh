@@ -138,6 +138,10 @@ suite() {
 	bench/brokers) ## compare produce, consume and latency with Apache Kafka (ROUNDS=3, DURABLE=1, SHORT=1, CHART=1; needs java and mvn)
 		test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
 		;;
+	bench/growth) ## measure what 1,000 to 50,000 partitions cost a broker (SIZES=1000,10000, MEASURE=topic, RECORDS=0, SKIFF_BIN, OUT=page.md; needs Linux)
+		TAGS= verbose 120m TestGrowth ./test/bench/growth -sizes "${SIZES:-1000,10000,50000}" -measure "${MEASURE:-}" \
+			-records "${RECORDS:-0,1}" -page "$(report_file)"
+		;;
 	bench/transactions) ## compare small transactions with Apache Kafka (ROUNDS=1; needs java and mvn)
 		TRANSACTIONS=1 test/bench/brokers-vs-kafka.sh "${ROUNDS:-1}"
 		;;

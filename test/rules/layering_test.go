@@ -124,6 +124,7 @@ var layers = []string{
 	"test/sim",
 	"test/records",
 	"test/harness",
+	"test/bench/growth",
 	"test/transactions",
 	"test/crash",
 	"test/conformance",
