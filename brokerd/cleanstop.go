@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -116,6 +117,10 @@ func (b *Broker) writeCleanStops(epoch int64) error {
 	for _, d := range b.replicas.Directories() {
 		if d.Err != nil {
 			continue
+		}
+		// A log without records has only its directory, and closing it syncs nothing.
+		if err := disk.SyncDir(filepath.Join(d.Path, stray.PartitionsDir)); err != nil {
+			return fmt.Errorf("write the clean stop marker: %w", err)
 		}
 		if err := writeCleanStop(d.Path, epoch); disk.IsFull(err) {
 			b.logger.Warn("no space for the clean stop marker; a reboot will be treated as a power failure", "dir", d.Path)

@@ -16,8 +16,8 @@ import (
 //
 // The errors are ErrCorruptBatch, ErrBatchTooLarge, ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrUnverified,
 // ErrStaleVerification, ErrInvalidTxnState, ErrTooManyTransactions, ErrLeaderEpoch, ErrNoSpace, ErrClosed and
-// ErrStorage. After ErrStorage the batch may still appear when the log is reopened. After the others nothing was
-// written.
+// ErrStorage, or the system's error if it has no file descriptor left. After ErrStorage the batch may still appear when
+// the log is reopened. After the others nothing was written.
 func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
 	parse := parseWhole
 	if opts.ChecksumVerified {

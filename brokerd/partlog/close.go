@@ -82,6 +82,11 @@ func (l *Log) flushAndMarkClean() error {
 
 // saveAll writes the indexes, the producer snapshot, the epochs and the clean mark. l.disk and l.writer must be held.
 func (l *Log) saveAll() error {
+	if l.blank {
+		if err := unlessNoSpace(l.createFiles()); err != nil || l.blank {
+			return err
+		}
+	}
 	v := l.view.Load()
 	for _, s := range v.segments {
 		if err := unlessNoSpace(s.saveIndex(true)); err != nil {

@@ -50,6 +50,8 @@
 //	500.snapshot          the producer state after offset 499                   producers_snapshot.go
 //	500.log               the active segment; its index is in memory
 //
+// A log that never had a record has none of these files (blank.go).
+//
 // # Changing the write path
 //
 // A log has no background goroutine. The caller runs [Log.Retain] and [Log.Clean], so a test controls when each step

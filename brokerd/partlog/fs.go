@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 	"time"
 )
 
@@ -66,17 +67,19 @@ func (OSFS) ReadDir(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Open implements FS.
+// Open implements FS. It avoids os.OpenFile, which makes five more system calls to try the network poller on the file.
 func (OSFS) Open(name string, create bool) (File, error) {
-	flags := os.O_RDWR
+	flags := syscall.O_RDWR | syscall.O_CLOEXEC
 	if create {
-		flags |= os.O_CREATE
+		flags |= syscall.O_CREAT
 	}
-	f, err := os.OpenFile(name, flags, 0o600)
-	if err != nil {
-		return nil, err
+	for {
+		if fd, err := syscall.Open(name, flags, 0o600); err == nil {
+			return osFile{os.NewFile(uintptr(fd), name)}, nil
+		} else if !errors.Is(err, syscall.EINTR) {
+			return nil, &os.PathError{Op: "open", Path: name, Err: err}
+		}
 	}
-	return osFile{f}, nil
 }
 
 // Rename implements FS.

@@ -66,6 +66,9 @@ type index struct {
 	transactional bool
 }
 
+// noEntries is the index of every segment that is smaller than one interval.
+var noEntries = &index{}
+
 // floorOffset returns the position of the last entry at or before the relative offset, or 0 if no such entry exists.
 func floorOffset(n int, at func(i int) (relative, position uint32), relative int64) int64 {
 	above := sort.Search(n, func(i int) bool { r, _ := at(i); return int64(r) > relative })

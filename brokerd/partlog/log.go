@@ -3,6 +3,7 @@ package partlog
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -49,11 +50,14 @@ type Log struct {
 	// failure, once set, is returned by all writes.
 	failure atomic.Pointer[error]
 	closed  atomic.Bool
-	// untouched is true if nothing has changed since the last clean close. Close then has nothing to write.
+	// untouched is true if the log is blank, or has not changed since the last clean close. Close then has nothing to
+	// write. A leader epoch without records is not a change; see KeepLatestEpoch.
 	untouched atomic.Bool
 
-	// next is the offset of the next batch. writer guards next, producers and snapshot.
-	next      int64
+	// next is the offset of the next batch. writer guards next, blank, producers and snapshot.
+	next int64
+	// blank is true while the log has no files; see blank.go.
+	blank     bool
 	producers *producers
 	// snapshot is the producer state at the last roll, truncation or recovery. Retain writes it to disk.
 	snapshot *pendingSnapshot
@@ -170,8 +174,22 @@ func (l *Log) assignEpoch(entry epochEntry) {
 	if !changed {
 		return
 	}
-	l.untouched.Store(false)
+	if entry.startOffset < l.next {
+		l.untouched.Store(false)
+	}
 	l.view.Store(&view{segments: v.segments, start: v.start, epochs: epochs})
+}
+
+// KeepLatestEpoch makes Close save a leader epoch that has no records, even if nothing else has changed. Call it before
+// a log leaves the broker, because an undelete continues after the highest epoch of the strays.
+//
+// A restart does not need that epoch: the metadata has it, and a crash loses it too. Every leader gets a new epoch at
+// its start, so saving them all would make a clean stop write to every log.
+func (l *Log) KeepLatestEpoch() {
+	defer l.exclusive()()
+	if !slices.Equal(l.view.Load().epochs, l.epochsSaved) {
+		l.untouched.Store(false)
+	}
 }
 
 // writable returns an error if the log is closed or has failed.

@@ -33,9 +33,10 @@ func unlessNoSpace(err error) error {
 	return err
 }
 
-// writeError describes a write that failed and left the log usable.
+// writeError describes a write that failed and left the log usable. A lack of space or of file descriptors is not a
+// failure of the disk.
 func (l *Log) writeError(action string, err error) error {
-	if errors.Is(err, ErrNoSpace) {
+	if errors.Is(err, ErrNoSpace) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
 		return fmt.Errorf("%s %s: %w", action, l.dir, err)
 	}
 	return fmt.Errorf("%w: %s %s: %w", ErrStorage, action, l.dir, err)

@@ -116,6 +116,7 @@ func TestCrashAtEveryWriteOnAFullDisk(t *testing.T) {
 		opts := options(disk)
 		opts.SegmentBytes, opts.IndexIntervalBytes = 500, 100
 		s := &story{t: t, opts: opts, l: mustOpen(t, opts), full: true}
+		wantError(t, s.l.TruncateFullyAndStartAt(0), nil) // creates the files
 		disk.Hook(func(op partlogtest.Op) error {
 			if op.Kind == "write" && strings.HasSuffix(op.Name, ".tmp") {
 				return syscall.ENOSPC

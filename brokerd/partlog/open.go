@@ -10,13 +10,13 @@ import (
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
-// Open opens the log in dir, or creates it. If the log was not closed cleanly, Open verifies the batches after the
-// recovery point and truncates at the first invalid one. Log.Recovered reports the result.
+// Open opens the log in dir. For a new log it creates only the directory. If the log was not closed cleanly, Open
+// verifies the batches after the recovery point and truncates at the first invalid one. Log.Recovered reports the result.
 //
 // It returns ErrIdentity if dir belongs to a different partition, and ErrUnsupportedVersion if a newer build wrote it.
 // It returns ErrNoSpace if the disk has no space for a new log.
 func Open(dir string, opts Options) (*Log, error) {
-	l := &Log{dir: dir, opts: opts.withDefaults(), disk: newGate(), writer: newGate(), cleaner: newGate()}
+	l := &Log{dir: dir, opts: opts.withDefaults()}
 	l.recovered = Recovered{CutAt: NoOffset, LostTo: NoOffset}
 	names, err := l.prepareDir()
 	if err == nil {
@@ -25,7 +25,9 @@ func Open(dir string, opts Options) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
-	if err := l.load(names); err != nil {
+	if len(names) == 0 {
+		l.openBlank()
+	} else if err := l.load(names); err != nil {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
 	return l, nil

@@ -62,7 +62,15 @@ type producers struct {
 }
 
 func newProducers(most int) *producers {
-	return &producers{byID: make(map[int64]*producer), limit: most}
+	return &producers{limit: most}
+}
+
+// add stores a producer. It creates the map, which most logs of a large broker never need.
+func (ps *producers) add(id int64, p *producer) {
+	if ps.byID == nil {
+		ps.byID = map[int64]*producer{}
+	}
+	ps.byID[id] = p
 }
 
 // check validates a batch's producer epoch, transaction and sequence number, like Kafka's ProducerAppendInfo. If the
@@ -141,7 +149,7 @@ func (ps *producers) update(h recordbatch.Header, nowMs int64) {
 	if p == nil {
 		ps.evictIfFull()
 		p = &producer{epoch: h.ProducerEpoch}
-		ps.byID[h.ProducerID] = p
+		ps.add(h.ProducerID, p)
 	}
 	if h.ProducerEpoch != p.epoch {
 		p.epoch, p.count = h.ProducerEpoch, 0

@@ -161,7 +161,7 @@ func decodeProducers(snapshot pendingSnapshot, most int) (*producers, error) {
 			p.remember(decodeSentBatch(b))
 			b = b[sentBatchBytes:]
 		}
-		ps.byID[id] = p
+		ps.add(id, p)
 	}
 	if snapshot.version == snapshotTxnVersion {
 		var err error

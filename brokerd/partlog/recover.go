@@ -276,7 +276,7 @@ func (r *recovery) finish() error {
 	return r.updateMeta()
 }
 
-// finishEmpty opens an empty log, either because it is new or because no valid batch is left.
+// finishEmpty opens an empty log, because no valid batch is left.
 func (r *recovery) finishEmpty(start int64) error {
 	l := r.log
 	for i := len(r.segments) - 1; i >= 0; i-- {
@@ -305,10 +305,6 @@ func (r *recovery) finishEmpty(start int64) error {
 func (r *recovery) updateMeta() error {
 	l := r.log
 	v := l.view.Load()
-	if !r.known && !l.recovered.Unclean {
-		// A new log: nothing needs to be durable before its first flush.
-		return writeMeta(l.opts.FS, l.dir, l.currentMeta(false), false)
-	}
 	if r.known && !r.meta.clean && r.meta.recoveryPoint <= l.next && r.meta.start == v.start {
 		return nil
 	}

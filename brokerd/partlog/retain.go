@@ -177,7 +177,7 @@ func (l *Log) checkpoint(now time.Time) error {
 	err := l.writable()
 	l.producers.expire(now, l.opts.ProducerExpiration)
 	v, pending := l.view.Load(), l.snapshot
-	if err == nil {
+	if err == nil && !l.blank {
 		err = unlessNoSpace(v.active().create())
 	}
 	l.writer.unlock()

@@ -57,7 +57,7 @@ type indexFiles struct {
 // newSegment returns the segment at base without opening it. If create is true, the segment is empty and has no file
 // until segment.create.
 func newSegment(l *Log, base int64, create bool) *segment {
-	s := &segment{opts: &l.opts, dir: l.dir, base: base, fresh: create, loading: newGate()}
+	s := &segment{opts: &l.opts, dir: l.dir, base: base, fresh: create}
 	s.log = newHandle(l.opts.FS, l.opts.Files, segmentFile(l.dir, base, logSuffix), create)
 	s.openedMs = l.opts.Now().UnixMilli()
 	if create {
@@ -73,6 +73,10 @@ func (s *segment) setIndex(b indexBuilder) {
 	s.transactional.Store(b.transactional)
 	s.newest.Store(b.newest)
 	s.newestOffset.Store(b.newestOffset)
+	if len(b.entries) == 0 {
+		s.index.Store(noEntries)
+		return
+	}
 	s.index.Store(&index{entries: b.entries})
 }
 

@@ -15,7 +15,7 @@ func (l *Log) rollFor(h recordbatch.Header) (*segment, error) {
 			return nil, err
 		}
 	}
-	if err := active.create(); err != nil {
+	if err := l.createFiles(); err != nil {
 		return nil, l.writeError("new segment in", err)
 	}
 	return active, nil

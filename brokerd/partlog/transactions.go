@@ -117,10 +117,17 @@ type undecided struct {
 	oldestOpen int64
 }
 
+// allDecided is shared by the logs without transactions.
+var allDecided = &undecided{oldestOpen: noneOpen}
+
 // publishUndecided shows the current transactions to readers. It must run before the log's end offset passes the
 // batches that changed them. l.writer must be held.
 func (l *Log) publishUndecided() {
 	t := &l.producers.txns
+	if len(t.open)+len(t.ended) == 0 {
+		l.undecided.Store(allDecided)
+		return
+	}
 	l.undecided.Store(&undecided{ended: t.ended, oldestOpen: t.oldestOpen()})
 }
 

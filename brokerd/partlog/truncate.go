@@ -58,7 +58,7 @@ func (l *Log) SizeFrom(offset int64) (base, bytes int64, err error) {
 }
 
 // TruncateFullyAndStartAt empties the log and restarts it at offset. A follower does this when its log ends before the
-// leader's log start offset.
+// leader's log start offset. Only a log that never had a record can return ErrNoSpace.
 func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: start at %d", ErrOffsetOutOfRange, offset)
@@ -66,6 +66,12 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	defer l.exclusive()()
 	if err := l.writable(); err != nil {
 		return err
+	}
+	if l.blank {
+		// startOver needs partition.meta. Without space for it the log stays blank and usable.
+		if err := l.createFiles(); err != nil {
+			return l.writeError("restart", err)
+		}
 	}
 	v := l.view.Load()
 	return l.runTruncation(func() error { return l.startOver(v, offset) })

@@ -169,6 +169,8 @@ func (p *Partition) written(info partlog.AppendInfo, size int, stamp int64, err 
 		if errors.Is(err, partlog.ErrStorage) {
 			err = fmt.Errorf("%w: %w", ErrStorage, err)
 			p.fail(err)
+		} else if outOfFiles(err) {
+			err = fmt.Errorf("%w: %w", ErrUnreadable, hintFiles(err))
 		}
 		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), p.dir.noteFull(err))
 	}

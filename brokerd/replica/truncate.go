@@ -1,6 +1,11 @@
 package replica
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+)
 
 // truncationPoint returns the offset to which a follower truncates after the leader reported a diverging epoch
 // (KIP-101, KIP-279). own looks up the end of an epoch in the follower's log, or returns (-1, -1). end is the
@@ -48,7 +53,10 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 
 // restartAt deletes all records and continues with an empty log at offset.
 func (p *Partition) restartAt(offset int64) error {
-	if err := p.log.TruncateFullyAndStartAt(offset); err != nil {
+	switch err := p.log.TruncateFullyAndStartAt(offset); {
+	case !errors.Is(err, partlog.ErrStorage) && (errors.Is(err, partlog.ErrNoSpace) || outOfFiles(err)):
+		return fmt.Errorf("reset the log of %s to offset %d: %w", p.name(), offset, p.dir.noteFull(err)) // it has no files yet
+	case err != nil:
 		return fmt.Errorf("reset the log of %s to offset %d: %w: %w", p.name(), offset, ErrStorage, err)
 	}
 	p.mu.Lock()

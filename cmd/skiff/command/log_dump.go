@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
+	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
@@ -104,7 +105,10 @@ func isDirectory(path string) bool {
 // path prints a tail, a replica or the log of a node.
 func (d *dump) path(path string, notes io.Writer) error {
 	_, err := os.Stat(filepath.Join(path, "partition.meta"))
-	isReplica, isTail := err == nil, strings.HasSuffix(path, ".tail")
+	// A replica that never had a record has no files, so only its name identifies it.
+	name, _, _ := strings.Cut(filepath.Base(path), "@")
+	_, unnamed := stray.ParsePartitionName(name)
+	isReplica, isTail := err == nil || unnamed == nil, strings.HasSuffix(path, ".tail")
 	switch {
 	case d.topic != nil && (isReplica || isTail):
 		return exit.Usage("remove --topic", "--topic applies only to a metadata log, but %s holds the records of one partition", path)

@@ -98,3 +98,13 @@ func TestPurgeDeletesRecordsThatWereGivenUpOnlyOnRequest(t *testing.T) {
 		t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 	}
 }
+
+func TestLogDumpOfAReplicaWithoutFilesPrintsNothing(t *testing.T) {
+	replica := filepath.Join(t.TempDir(), "AQIDAAAAAAAAAAAAAAAAAA-0")
+	if err := os.Mkdir(replica, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if code, stdout, stderr := skiff(t, "log", "dump", replica); code != exit.CodeOK || stdout != "" {
+		t.Errorf("exit %d, %s%s", code, stderr, stdout)
+	}
+}
