@@ -139,8 +139,7 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 			// Later partitions get nothing. Their small batches might fit every time and starve this partition.
 			limit = readLimit{}
 		}
-		pass.complete = pass.complete || res.Err != nil || res.Diverging != nil || res.Redirect != nil ||
-			caller.isFollower() && f.LogStartOffset < res.LogStartOffset
+		pass.complete = pass.complete || res.refuses() || caller.isFollower() && f.LogStartOffset < res.LogStartOffset
 		if res.delay > 0 && (pass.delay == 0 || res.delay < pass.delay) {
 			pass.delay = res.delay
 		}

@@ -38,10 +38,15 @@ type readLimit struct {
 // read reads one partition. It returns a proposal if the caller is a follower that may now join the ISR.
 // The disk read runs without mu, between beginRead and endRead, so a slow read does not block producers.
 func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
-	res := FetchResult{ID: f.ID, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
+	res := FetchResult{ID: f.ID, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch, source: p}
 	proposal, upTo, err := p.beginRead(f, caller, &res)
-	if err != nil || res.Diverging != nil || res.Redirect != nil || limit.bytes <= 0 && !limit.atLeastOne || f.Offset >= upTo {
-		res.Err = err
+	if res.Err = err; res.refuses() {
+		return res, proposal
+	}
+	if !caller.isFollower() {
+		res.caughtUp = f.Offset >= upTo
+	}
+	if limit.bytes <= 0 && !limit.atLeastOne || f.Offset >= upTo {
 		return res, proposal
 	}
 	info, err := p.log.ReadWith(partlog.ReadRequest{
@@ -104,7 +109,7 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 		}
 		p.describe(res)
 	}
-	res.inSync = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(caller.replicaID, end)
+	res.caughtUp = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(caller.replicaID, end)
 	return proposal, end, nil
 }
 

@@ -119,13 +119,19 @@ type FetchResult struct {
 	Redirect *int32
 	// LeaderID and LeaderEpoch identify the current leader, or are -1 if unknown.
 	LeaderID, LeaderEpoch int32
-	// inSync is true if the caller is in the ISR and the leader has recorded that its log is up to date.
-	inSync bool
+	// caughtUp is true if the caller has every record that it may read. A follower must also be in the ISR, and the leader
+	// must have recorded its position.
+	caughtUp bool
+	// source is the partition that was read, or nil.
+	source *Partition
 	// next is the offset after Records, if there are any.
 	next int64
 	// delay is positive if the pacing of a copy has held back records. A read after that time may return them.
 	delay time.Duration
 }
+
+// refuses reports whether the caller cannot continue at its position on this broker.
+func (r *FetchResult) refuses() bool { return r.Err != nil || r.Diverging != nil || r.Redirect != nil }
 
 // EpochEnd is the end of a leader epoch in a log. Epoch is the highest epoch that is not above the requested one, and
 // EndOffset is the offset after its last record. Both are -1 if the log has no such epoch.

@@ -1,5 +1,7 @@
 package replica
 
+import "slices"
+
 // waitersMax limits the requests that wait on one partition (I20). Further requests return immediately.
 const waitersMax = 1 << 14
 
@@ -32,8 +34,8 @@ const (
 // waitList holds the waiters of one partition; Partition.mu guards it.
 type waitList struct {
 	waiting map[*waiter]event
-	// sessions are the fetch sessions that contain the partition. They are notified of every event.
-	sessions []*sessionEntry
+	// sessions and consumers are the fetch sessions of followers and of consumers that contain the partition.
+	sessions, consumers []*sessionEntry
 }
 
 // add registers w. It returns false if the list is full.
@@ -50,10 +52,34 @@ func (l *waitList) add(w *waiter, ev event) bool {
 
 func (l *waitList) remove(w *waiter) { delete(l.waiting, w) }
 
-// wake signals the waiters that wait for ev.
+// listOf returns the list to which e belongs.
+func (l *waitList) listOf(e *sessionEntry) *[]*sessionEntry {
+	if e.session.consumer {
+		return &l.consumers
+	}
+	return &l.sessions
+}
+
+func (l *waitList) subscribe(e *sessionEntry) {
+	list := l.listOf(e)
+	*list = append(*list, e)
+}
+
+func (l *waitList) unsubscribe(e *sessionEntry) {
+	list := l.listOf(e)
+	*list = slices.DeleteFunc(*list, func(other *sessionEntry) bool { return other == e })
+}
+
+// wake signals the waiters that wait for ev. A follower's session is notified of every event. A new high watermark wakes
+// it only if the follower serves consumers, and otherwise travels with the next response.
 func (l *waitList) wake(ev event) {
 	for _, e := range l.sessions {
 		e.notify(ev == logChanged || ev == highWatermarkMoved && e.session.servesConsumers.Load())
+	}
+	if ev == highWatermarkMoved {
+		for _, e := range l.consumers {
+			e.notify(true)
+		}
 	}
 	for w, want := range l.waiting {
 		if want == ev {
@@ -65,6 +91,9 @@ func (l *waitList) wake(ev event) {
 // wakeAll signals all waiters after a role change.
 func (l *waitList) wakeAll() {
 	for _, e := range l.sessions {
+		e.notify(true)
+	}
+	for _, e := range l.consumers {
 		e.notify(true)
 	}
 	for w := range l.waiting {
