@@ -98,6 +98,9 @@ var metrics = []metric{
 	counter("skiff_broker_throttled_total", "Requests and connections that exceeded a client or IP quota.", func(s Status) int64 { return s.Kafka.Throttled }),
 	counter("skiff_broker_throttle_seconds_total", "Total time for which quotas paused connections.", func(s Status) int64 { return int64(s.Kafka.ThrottleTime.Seconds()) }),
 	counter("skiff_broker_handler_panics_total", "Panics in request handlers. Each is a bug; the log has the stack trace.", func(s Status) int64 { return s.Kafka.Panics }),
+	gauge("skiff_broker_fetch_sessions", "Open fetch sessions of consumers.", func(s Status) float64 { return float64(s.Kafka.FetchSessions) }),
+	counter("skiff_broker_fetch_sessions_refused_total", "Fetch requests of consumers whose session did not fit into the memory for sessions. Such a consumer lists all its partitions in every request.",
+		func(s Status) int64 { return s.Kafka.FetchSessionsRefused }),
 	gauge("skiff_broker_in_flight_bytes", "Memory held by large requests that are being read or handled, including their decoded form.", func(s Status) float64 { return float64(s.Kafka.InFlightBytes) }),
 	gauge("skiff_broker_metadata_applied_offset", "Last metadata offset that this broker has applied.", func(s Status) float64 { return float64(s.Applied) }),
 	gauge("skiff_broker_controller_epoch", "Controller epoch in this broker's metadata.", func(s Status) float64 {

@@ -24,12 +24,10 @@ import (
 // With read_committed, consumers read up to the last stable offset. The response still has the aborted batches, and
 // lists their transactions so that the client can skip them (KIP-98).
 //
-// Only followers get fetch sessions; see fetchSession. Consumers get session id 0, which means "no session", or
-// FETCH_SESSION_ID_NOT_FOUND if they try to continue one.
-//
 // By version:
 //
 //   - 6 adds KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER instead.
+//   - 7 adds fetch sessions (KIP-227); see fetchSession.
 //   - 10 announces support for zstd (KIP-110). As in Kafka 4, older versions get such batches too.
 //   - 11 adds the consumer's rack (KIP-392). With Config.FollowerReads, the leader redirects the consumer to a follower
 //     in that rack; see closest.go.
@@ -38,7 +36,7 @@ import (
 //     otherwise raise the high watermark (I19).
 //   - 16 adds leader hints (KIP-951).
 //
-// Not supported: sessions for consumers (KIP-227), and version 18.
+// Not supported: version 18.
 var fetchAPI = api{
 	key:        1,
 	advertised: versions(4, wire.ReplicaFetchVersion),
@@ -65,70 +63,102 @@ const (
 )
 
 func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
-	find := c.finder()
+	// Topics without partitions would only hold memory while the fetch waits.
+	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return len(t.Partitions) == 0 })
 	resp := newResponse[*kmsg.FetchResponse](req)
-	slots := prepareFetchResponse(req, resp)
-	if find.asBroker = isFollowerFetch(req); find.asBroker {
-		if code := c.authorizeFollower(); code != 0 {
-			c.conn.closeSession()
-			for _, slot := range slots {
-				slot.fail(code)
-			}
-			return resp, nil
-		}
-	}
-	ask, asked := s.fetchRequest(find, req, slots)
-	if refusal := s.checkFollower(c, req); refusal != nil {
-		resp.ErrorCode = refusal.Code
-		for i := range slots {
-			slots[i].out.ErrorCode = refusal.Code
-		}
+	resp.Topics = []kmsg.FetchResponseTopic{}
+	if isFollowerFetch(req) && s.refuseFollower(c, req, resp) {
 		return resp, nil
 	}
-	if resp.ErrorCode = c.conn.updateSession(req, ask); !c.conn.limitFetch(&ask) || resp.ErrorCode != 0 {
-		resp.Topics = []kmsg.FetchResponseTopic{}
+	ask := s.fetchRequest(req)
+	resp.ErrorCode = c.conn.updateSession(req, ask)
+	allowed := c.conn.limitFetch(&ask)
+	if resp.ErrorCode != 0 {
 		return resp, nil
 	}
-	c.conn.fetching.counters = &s.counters.consumerFetches
-	if ask.ReplicaID != replica.ConsumerReplicaID {
-		c.conn.fetching.counters = &s.counters.followerFetches
-	}
-	ask.Buffers, ask.Idle = c.conn.fetchBuffers(ask.ReplicaID != replica.ConsumerReplicaID), &c.conn.fetching.idle
-	ctx, cancel := yieldMemory(ctx, c.frame)
-	defer cancel()
+	var refusals []refusal
 	if session := c.conn.session; session != nil {
-		s.fetchInSession(ctx, session, ask, resp)
-		return resp, nil
+		if resp.SessionID = session.id; session.consumer != nil {
+			refusals = session.consumer.resolve(c, req) // also above the quota, because the consumer sends a position only once
+		}
 	}
-	if len(asked) > 0 {
-		s.fetchWithoutSession(ctx, fetchClient{c.listener, req.Rack}, ask, asked, resp)
+	if allowed {
+		s.readFetch(ctx, c, fetchCall{req, ask, refusals}, resp)
 	}
 	return resp, nil
 }
 
-// fetchClient is where a fetch comes from. rack is empty if the request has no rack.
-type fetchClient struct{ listener, rack string }
+// fetchCall is a Fetch request that may read.
+type fetchCall struct {
+	req *kmsg.FetchRequest
+	// ask has no partitions yet.
+	ask replica.FetchRequest
+	// refusals are those of a consumer's session.
+	refusals []refusal
+}
 
-// fetchWithoutSession completes the entries of resp that are listed in asked.
-func (s *Server) fetchWithoutSession(ctx context.Context, from fetchClient, ask replica.FetchRequest, asked []fetchSlot, resp *kmsg.FetchResponse) {
-	outs := make([]*kmsg.FetchResponseTopicPartition, len(asked))
-	for i := range asked {
-		outs[i] = asked[i].out
-	}
+// fetched holds the results of a fetch, their entries in the response, and for a consumer its positions. They are parallel.
+type fetched struct {
+	results   []replica.FetchResult
+	outs      []*kmsg.FetchResponseTopicPartition
+	positions []replica.FetchPartition
+}
+
+// readFetch reads the partitions, waits for records if necessary, and fills resp. It does not use the decoded request after
+// the wait, so that a large one can be garbage collected meanwhile.
+func (s *Server) readFetch(ctx context.Context, c *call, f fetchCall, resp *kmsg.FetchResponse) {
+	req, ask, refusals, rack, isolation := f.req, f.ask, f.refusals, f.req.Rack, f.req.IsolationLevel
 	consumer := ask.ReplicaID == replica.ConsumerReplicaID
+	if c.conn.fetching.counters = &s.counters.followerFetches; consumer {
+		c.conn.fetching.counters = &s.counters.consumerFetches
+	}
+	ask.Buffers, ask.Idle = c.conn.fetchBuffers(!consumer), &c.conn.fetching.idle
 	if consumer && s.config.FollowerReads && resp.Version >= rackFetchVersion {
-		ask.AnyReplica, ask.Near = true, s.near(from.rack, from.listener)
+		ask.AnyReplica, ask.Near = true, s.near(rack, c.listener)
 	}
-	s.fillAll(ctx, ask, outs, resp.Version)
+	ctx, yielded := yieldMemory(ctx, c.frame)
+	defer yielded()
+	ctx, cancel := s.untilDraining(ctx)
+	defer cancel()
+	var got fetched
+	switch session := c.conn.session; {
+	case session == nil:
+		got = s.fetchWithoutSession(ctx, c, req, ask, resp)
+	case session.follower != nil:
+		got = s.fetchInFollowerSession(ctx, c, req, ask, resp)
+	default:
+		if len(refusals) > 0 {
+			ask.MaxWait = 0
+		}
+		got = session.consumer.list(resp, refusals, session.consumer.partitions.Fetch(ctx, ask), isolation)
+	}
+	for i, result := range got.results {
+		s.fillFetched(got.outs[i], result, resp.Version)
+		s.countFetched(result.ID.Topic, ask.ReplicaID, len(got.outs[i].RecordBatches))
+	}
 	if consumer {
-		s.countByRack(from.rack, resp)
+		s.countByRack(rack, resp)
 	}
-	if ask.AnyReplica && from.rack != "" {
-		s.returnToLeader(ask.Partitions, outs)
+	if ask.AnyReplica && rack != "" {
+		s.returnToLeader(got.positions, got.outs)
 	}
-	if resp.Version >= fetchHintsVersion {
-		s.hintConsumers(from.listener, ask.Partitions, outs, resp)
+	if got.positions != nil && resp.Version >= fetchHintsVersion {
+		s.hintConsumers(c.listener, got.positions, got.outs, resp)
 	}
+}
+
+// fetchWithoutSession gives resp an entry for each partition of req, and reads those that are known.
+func (s *Server) fetchWithoutSession(ctx context.Context, c *call, req *kmsg.FetchRequest, ask replica.FetchRequest, resp *kmsg.FetchResponse) fetched {
+	var outs []*kmsg.FetchResponseTopicPartition
+	for _, slot := range findPartitions(c, req, &ask, resp) {
+		if slot.out.ErrorCode == 0 {
+			outs = append(outs, slot.out)
+		}
+	}
+	if len(outs) == 0 {
+		return fetched{}
+	}
+	return fetched{results: s.config.Replicas.Fetch(ctx, ask), outs: outs, positions: ask.Partitions}
 }
 
 // hintConsumers adds leader hints for the partitions that this broker does not lead. outs is parallel to partitions.
@@ -144,17 +174,6 @@ func (s *Server) hintConsumers(listener string, partitions []replica.FetchPartit
 	}
 }
 
-// fillAll reads the partitions, waiting for records if necessary. It does not take the decoded request, so that a large
-// request can be garbage collected during the wait.
-func (s *Server) fillAll(ctx context.Context, ask replica.FetchRequest, outs []*kmsg.FetchResponseTopicPartition, version int16) {
-	ctx, cancel := s.untilDraining(ctx)
-	defer cancel()
-	for i, result := range s.config.Replicas.Fetch(ctx, ask) {
-		s.fillFetched(outs[i], result, version)
-		s.countFetched(result.ID.Topic, ask.ReplicaID, len(outs[i].RecordBatches))
-	}
-}
-
 // fetchSlot pairs one partition of a Fetch request with its response entry.
 type fetchSlot struct {
 	topic *kmsg.FetchRequestTopic
@@ -164,8 +183,6 @@ type fetchSlot struct {
 
 // prepareFetchResponse adds an entry to resp for each partition of req, and returns the pairs.
 func prepareFetchResponse(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
-	// Topics without partitions would only hold memory while the fetch waits.
-	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return len(t.Partitions) == 0 })
 	var slots []fetchSlot
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i := range req.Topics {
@@ -195,9 +212,8 @@ func newFetched(partition int32, isolation int8) kmsg.FetchResponseTopicPartitio
 	return p
 }
 
-// fetchRequest converts a request for the replica manager and returns the matching slots. Unknown partitions get their
-// error here and are left out.
-func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetchSlot) (replica.FetchRequest, []fetchSlot) {
+// fetchRequest converts a request for the replica manager, except for its partitions.
+func (s *Server) fetchRequest(req *kmsg.FetchRequest) replica.FetchRequest {
 	maxBytes := clamp(req.MaxBytes, s.limits.FetchBytesMax)
 	ask := replica.FetchRequest{
 		ReplicaID:     req.ReplicaID,
@@ -213,36 +229,54 @@ func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetch
 	if ask.ReplicaID < 0 {
 		ask.ReplicaID = replica.ConsumerReplicaID // treat Kafka's debugging consumer (-2) as a normal one
 	}
-	var asked []fetchSlot
+	return ask
+}
+
+// findPartitions adds an entry to resp for each partition of req, and returns the pairs. It adds the known partitions to
+// ask, and gives the others their error.
+func findPartitions(c *call, req *kmsg.FetchRequest, ask *replica.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
+	find := c.finder()
+	find.asBroker = ask.ReplicaID != replica.ConsumerReplicaID
+	slots := prepareFetchResponse(req, resp)
 	for _, slot := range slots {
-		id, code := slot.find(find, req.Version)
+		id, code := find.byKey(topicKey{slot.topic.Topic, slot.topic.TopicID}, slot.in.Partition, req.Version >= topicIDFetchVersion)
 		if code != 0 {
 			slot.fail(code)
 			ask.MaxWait = 0 // report errors at once; the sender's metadata may be newer than ours
 			continue
 		}
-		asked = append(asked, slot)
-		ask.Partitions = append(ask.Partitions, replica.FetchPartition{
-			ID:                 id,
-			Offset:             slot.in.FetchOffset,
-			LogStartOffset:     slot.in.LogStartOffset,
-			CurrentLeaderEpoch: slot.in.CurrentLeaderEpoch,
-			LastFetchedEpoch:   slot.in.LastFetchedEpoch,
-			MaxBytes:           clamp(slot.in.PartitionMaxBytes, math.MaxInt32), // exact, because a follower reports its free space in it
-		})
+		ask.Partitions = append(ask.Partitions, positionOf(slot.in, id))
 	}
-	if find.img != nil && len(asked) > find.img.NumPartitions() {
+	if find.img != nil && len(ask.Partitions) > find.img.NumPartitions() {
 		ask.MaxWait = 0 // the request has duplicates; do not let it hold memory while waiting
 	}
-	return ask, asked
+	return slots
 }
 
-// find looks up the partition by topic id or name, depending on the version.
-func (f fetchSlot) find(find finder, version int16) (fsm.PartitionID, int16) {
-	if version >= topicIDFetchVersion {
-		return find.byID(f.topic.TopicID, f.in.Partition)
+// positionOf converts one partition of a request for the replica manager.
+func positionOf(in *kmsg.FetchRequestTopicPartition, id fsm.PartitionID) replica.FetchPartition {
+	return replica.FetchPartition{
+		ID:                 id,
+		Offset:             in.FetchOffset,
+		LogStartOffset:     in.LogStartOffset,
+		CurrentLeaderEpoch: in.CurrentLeaderEpoch,
+		LastFetchedEpoch:   in.LastFetchedEpoch,
+		MaxBytes:           clamp(in.PartitionMaxBytes, math.MaxInt32), // exact, because a follower reports its free space in it
 	}
-	return find.byName(f.topic.Topic, f.in.Partition)
+}
+
+// topicKey is a topic as a Fetch request names it. The version determines which field is set.
+type topicKey struct {
+	name string
+	id   fsm.UUID
+}
+
+// byKey resolves a partition by topic id or name, or returns a Kafka error code.
+func (f finder) byKey(key topicKey, partition int32, byID bool) (fsm.PartitionID, int16) {
+	if byID {
+		return f.byID(key.id, partition)
+	}
+	return f.byName(key.name, partition)
 }
 
 // fail sets the error of a partition that is not read.
@@ -256,6 +290,23 @@ func isFollowerFetch(req *kmsg.FetchRequest) bool {
 		return req.ReplicaState.ID >= 0
 	}
 	return req.ReplicaID >= 0
+}
+
+// refuseFollower checks a request that claims to come from a follower. If it refuses the request, it fills resp and returns
+// true.
+func (s *Server) refuseFollower(c *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) bool {
+	code := c.authorizeFollower()
+	if code != 0 {
+		c.conn.closeSession()
+	} else if refusal := s.checkFollower(c, req); refusal != nil {
+		code, resp.ErrorCode = refusal.Code, refusal.Code
+	} else {
+		return false
+	}
+	for _, slot := range prepareFetchResponse(req, resp) {
+		slot.fail(code)
+	}
+	return true
 }
 
 // authorizeFollower returns the error code for all partitions if the client lacks ClusterAction. It runs for every

@@ -158,16 +158,6 @@ func TestFollowersSayWhichIncarnationTheyAre(t *testing.T) {
 	}
 }
 
-func TestConsumersGetNoFetchSessions(t *testing.T) {
-	for epoch, want := range map[int32]int16{-1: 0, 0: 0, 1: kerr.FetchSessionIDNotFound.Code} {
-		req := fetchOf("foo", 7, 0, 0)
-		req.SessionID, req.SessionEpoch, req.MaxWaitMillis = 5, epoch, 0
-		if resp := ask[*kmsg.FetchResponse](t, newTestServer(t, nil), req, 12); resp.ErrorCode != want || resp.SessionID != 0 {
-			t.Errorf("session epoch %d: error %d, session %d", epoch, resp.ErrorCode, resp.SessionID)
-		}
-	}
-}
-
 func TestFetchOfZstdByOldClients(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ask[*kmsg.ProduceResponse](t, ts, produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{}, "a")), 9)

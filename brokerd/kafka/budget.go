@@ -104,6 +104,15 @@ func (l *lease) growIfPlenty(n int64) bool {
 	return b.exempt != l && b.held+n <= b.total/2 && b.byOrigin[l.origin]+n <= b.share/2 && b.admit(l)
 }
 
+// growIfFree acquires n bytes only if they fit into the budget and into the address's share. It never waits.
+func (l *lease) growIfFree(n int64) bool {
+	b := l.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	l.wanted = n
+	return b.fits(l) && b.admit(l)
+}
+
 // waitCount returns how often a lease has had to wait, and whether one is waiting now.
 func (b *budget) waitCount() (total uint64, waiting bool) {
 	b.mu.Lock()
@@ -175,7 +184,7 @@ func (l *lease) shrinkTo(n int64) {
 
 // admit grants a lease's request if it fits or if the lease can be the exempt one. The caller holds b.mu.
 func (b *budget) admit(l *lease) bool {
-	if b.exempt != l && b.held+l.wanted <= b.total && b.byOrigin[l.origin]+l.wanted <= b.share {
+	if b.fits(l) {
 		b.held += l.wanted
 		b.byOrigin[l.origin] += l.wanted
 		l.held += l.wanted
@@ -189,4 +198,9 @@ func (b *budget) admit(l *lease) bool {
 	}
 	b.exemptBytes += l.wanted
 	return true
+}
+
+// fits reports whether a lease's request is within the limits. The caller holds b.mu.
+func (b *budget) fits(l *lease) bool {
+	return b.exempt != l && b.held+l.wanted <= b.total && b.byOrigin[l.origin]+l.wanted <= b.share
 }

@@ -85,6 +85,8 @@ type Replicas interface {
 	Fetch(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
 	// OpenFetchSession starts an incremental fetch session for a follower, or returns nil.
 	OpenFetchSession(follower int32) *replica.FetchSession
+	// OpenConsumerSession starts an incremental fetch session for a consumer, or returns nil.
+	OpenConsumerSession() *replica.ConsumerSession
 	// DeleteRecords advances log start offsets, and waits for the live replicas or until ctx is done. It returns one
 	// result per deletion, in order.
 	DeleteRecords(ctx context.Context, deletions []replica.RecordDeletion) []replica.RecordsDeleted

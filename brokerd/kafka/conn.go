@@ -76,7 +76,7 @@ type conn struct {
 	records fetchMemory
 	// fetching is zero unless the current request is a Fetch that reads partitions.
 	fetching fetchTiming
-	// session is nil unless the peer is a follower that has opened a fetch session.
+	// session is nil unless the peer has opened a fetch session.
 	session *fetchSession
 	// usage is what the current request counts against quotas.
 	usage quotaUsage

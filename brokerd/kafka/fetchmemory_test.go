@@ -22,7 +22,7 @@ const testResponseBudget = 8 << 20
 // newServerWithLogs returns a server with a real replica manager and a small response budget. It leads both partitions
 // of the topic "big", id uuid(9), and broker 2 is a follower outside the ISR. big-0 holds the returned batches: four of
 // 1 MB and then a small one.
-func newServerWithLogs(t *testing.T) (ts *testServer, batches [][]byte) {
+func newServerWithLogs(t *testing.T, changes ...func(*Config)) (ts *testServer, batches [][]byte) {
 	t.Helper()
 	m, err := replica.Open(replica.Config{
 		NodeID: 1, Directories: []replica.Directory{{ID: uuid(0xd1), Path: t.TempDir()}}, BrokerEpoch: func() int64 { return 1 },
@@ -31,7 +31,12 @@ func newServerWithLogs(t *testing.T) (ts *testServer, batches [][]byte) {
 		t.Fatal(err)
 	}
 	t.Cleanup(m.Abandon)
-	ts = newTestServer(t, func(c *Config) { c.Replicas, c.Limits.AnswerBytesMax = m, testResponseBudget })
+	ts = newTestServer(t, func(c *Config) {
+		c.Replicas, c.Limits.AnswerBytesMax = m, testResponseBudget
+		for _, change := range changes {
+			change(c)
+		}
+	})
 	led := testPartition{replicas: []int32{1, 2}, isr: []int32{1}, leader: 1}
 	ts.setImage(withTopic(t, withoutTopic(t, ts.image(), uuid(7)), "big", 9, led, led))
 	m.Apply(fsm.Diff(emptyImage(t), ts.image()), ts.image())

@@ -13,6 +13,8 @@ import (
 
 func (*fakeReplicas) OpenFetchSession(int32) *replica.FetchSession { return nil }
 
+func (*fakeReplicas) OpenConsumerSession() *replica.ConsumerSession { return nil }
+
 func TestAFetchSessionBelongsToOneFollowerAndConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts, _ := newServerWithLogs(t)

@@ -37,7 +37,8 @@ type Limits struct {
 	// InFlightBytesMax bounds the memory of all large requests, encoded and decoded (queued.max.request.bytes).
 	// Connections stop reading while it is exhausted. Default 256 MiB.
 	InFlightBytesMax int64
-	// AnswerBytesMax bounds the memory of all records that were fetched but not yet sent. Default 256 MiB.
+	// AnswerBytesMax bounds the memory of all records that were fetched but not yet sent. The fetch sessions of consumers
+	// may use another quarter of it. Default 256 MiB.
 	AnswerBytesMax int64
 	// FetchBytesMax caps the records in one Fetch response (fetch.max.bytes). A single larger batch is still returned.
 	// Default 16 MiB.

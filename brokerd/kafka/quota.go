@@ -142,12 +142,15 @@ func (c *conn) recordFetched(resp *kmsg.FetchResponse) time.Duration {
 		s.countThrottle(quota, delay)
 		recorded = c.holdRecords(delay)
 	}
+	session := c.session
 	if !recorded {
-		resp.Topics = []kmsg.FetchResponseTopic{}
+		if resp.Topics = []kmsg.FetchResponseTopic{}; session != nil && session.consumer != nil {
+			session.consumer.partitions.Resend()
+		}
 	}
 	wait := s.quotas.record(quota, 0, byteThrottleMax)
-	if len(resp.Topics) == 0 {
-		return max(wait, time.Millisecond) // clients accept an empty response only with a throttle time
+	if incremental := session != nil && session.nextEpoch > 1; len(resp.Topics) == 0 && !incremental {
+		return max(wait, time.Millisecond) // clients accept an empty response to a full request only with a throttle time
 	}
 	return wait
 }

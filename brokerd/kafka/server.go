@@ -49,6 +49,10 @@ type Server struct {
 	producerIDs                      *producerIDs
 	unreachable                      unreachableHint
 
+	// sessionMemory limits the fetch sessions of consumers, and sessionIDs numbers them.
+	sessionMemory *budget
+	sessionIDs    atomic.Uint32
+
 	// quotas holds the usage of client and IP quotas, and throttleLog reports throttling once a minute.
 	quotas      *quotaBuckets
 	throttleLog loglimit.Logger
@@ -117,6 +121,7 @@ func New(config Config) (*Server, error) {
 	s.lanes = newLanes(s.limits.InFlightBytesMax)
 	s.followerRecords = newBudget(s.limits.AnswerBytesMax / followerPart)
 	s.consumerRecords = newBudget(s.limits.AnswerBytesMax - s.limits.AnswerBytesMax/followerPart)
+	s.sessionMemory = newBudget(s.limits.AnswerBytesMax / sessionsPart)
 	s.quotas, s.throttleLog = newQuotaBuckets(s.limits.QuotaBurst), loglimit.New(config.Logger, time.Minute)
 	s.effective, s.acceptRates = map[string]*effectiveLimits{}, map[string]*rate.Limiter{}
 	s.held = make(chan struct{}, min(heldConnectionsMax, s.limits.ConnectionsMax/8))

@@ -35,6 +35,9 @@ type Stats struct {
 	APIs []APIStats
 	// ConsumerFetches and FollowerFetches describe the Fetch requests that were not rejected.
 	ConsumerFetches, FollowerFetches FetchStats
+	// FetchSessions is the number of open fetch sessions of consumers. FetchSessionsRefused counts those that did not fit
+	// into their budget.
+	FetchSessions, FetchSessionsRefused int64
 }
 
 // APIStats holds the counters of one API.
@@ -71,6 +74,7 @@ var LatencyBuckets = [...]float64{.0001, .00025, .0005, .001, .0025, .005, .01, 
 type counters struct {
 	refused, broken                  atomic.Int64
 	throttled, throttleNanoseconds   atomic.Int64
+	sessions, sessionsRefused        atomic.Int64
 	traffic                          trafficCounters
 	racks                            rackCounters
 	consumerFetches, followerFetches fetchCounters
@@ -163,6 +167,7 @@ func (s *Server) Stats() Stats {
 		ConsumerFetches:    s.counters.consumerFetches.stats(),
 		FollowerFetches:    s.counters.followerFetches.stats(),
 	}
+	stats.FetchSessions, stats.FetchSessionsRefused = s.counters.sessions.Load(), s.counters.sessionsRefused.Load()
 	names := apiNames()
 	for i := range s.apis {
 		c := &s.counters.apis[i]
