@@ -135,15 +135,15 @@ suite() {
 		go test -run '^$' -bench "${RUN:-.}" -benchmem -count 10 -timeout 60m ${PKG:-./...} | tee bin/bench.new
 		[[ ! -e bin/bench.old ]] || go run "golang.org/x/perf/cmd/benchstat@$BENCHSTAT_VERSION" bin/bench.old bin/bench.new
 		;;
-	bench/brokers) ## compare produce, consume and latency with Apache Kafka (ROUNDS=3, DURABLE=1, SHORT=1, CHART=1; needs java and mvn)
-		test/bench/brokers-vs-kafka.sh "${ROUNDS:-3}"
+	bench/brokers) ## compare produce, consume and latency with Apache Kafka and the bare copies (DURABLE=1, LOADS, TURN=10s, OUT, PAGE=1, ARGS=-help; needs java and mvn)
+		if [[ ${DURABLE:-0} == 1 ]]; then compare_brokers durable; else compare_brokers brokers; fi
 		;;
 	bench/growth) ## measure what 1,000 to 50,000 partitions cost a broker (SIZES=1000,10000, MEASURE=topic, RECORDS=0, SKIFF_BIN, OUT=page.md; needs Linux)
 		TAGS= verbose 120m TestGrowth ./test/bench/growth -sizes "${SIZES:-1000,10000,50000}" -measure "${MEASURE:-}" \
 			-records "${RECORDS:-0,1}" -page "$(report_file)"
 		;;
-	bench/transactions) ## compare small transactions with Apache Kafka (ROUNDS=1; needs java and mvn)
-		TRANSACTIONS=1 test/bench/brokers-vs-kafka.sh "${ROUNDS:-1}"
+	bench/transactions) ## compare small transactions with Apache Kafka (the variables of brokers; needs java and mvn)
+		compare_brokers transactions
 		;;
 	bench/moves) ## compare the latency of a producer with and without moves (ARGS="-copy-rate BYTES")
 		TAGS= verbose 20m TestProduceLatencyDuringMoves ./test/moves -latency
@@ -193,6 +193,21 @@ export GORACE=atexit_sleep_ms=100
 
 # verbose TIMEOUT TESTS PACKAGE [FLAG...] runs tests and shows their log.
 verbose() { go test -tags "$TAGS" -count=1 -v -timeout "$1" -run "$2" "$3" -args "${@:4}" "${args[@]:1}"; }
+
+# compare_brokers SUITE runs test/bench/load. "Brokers" in docs/operate/performance.md lists the variables.
+compare_brokers() {
+	local systems=${SYSTEMS:-skiff,kafka,limit} jars=${KAFKA_LIBS:-}
+	go build -o bin/bench/ ./cmd/skiff ./test/bench/load
+	if [[ $systems == *kafka* && -z $jars ]]; then
+		jars=$PWD/bin/bench/kafka
+		rm -rf "$jars"
+		mvn -q -B -f test/bench/load/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$jars"
+	fi
+	local out=${OUT:-bin/bench/$1-$(date +%Y%m%d-%H%M%S).jsonl}
+	echo "the results go to $out; OUT=$out continues this run"
+	bin/bench/load -suite "$1" -skiff bin/bench/skiff -before "${BEFORE:-}" -systems "$systems" -kafka "$jars" -loads "${LOADS:-}" \
+		-out "$out" -page="${PAGE:-0}" ${ROUNDS:+-rounds "$ROUNDS"} ${TURN:+-turn "$TURN"} ${WARM:+-warm "$WARM"} "${args[@]:1}"
+}
 
 # report_file prints the absolute path of OUT, because a test runs in the directory of its package.
 report_file() { [[ ${OUT:-/} == /* ]] && echo "${OUT:-}" || echo "$PWD/$OUT"; }

@@ -118,6 +118,7 @@ var layers = []string{
 	"skifftest",
 
 	"test/bench/measure",
+	"test/bench/bare",
 	"test/bench/load",
 	"test/bench",
 	"test/sim/balancing",

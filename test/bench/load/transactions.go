@@ -2,93 +2,68 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
-// transactionsTopic is the coordinators' topic in Skiff and in Kafka.
-const transactionsTopic = "__transaction_state"
+const (
+	// transactionsTopic is the coordinators' topic in Skiff and in Kafka.
+	transactionsTopic = "__transaction_state"
+	// configDelay is the wait after a change of a config, so that all brokers have applied it.
+	configDelay = time.Second
+)
 
-// transactions returns a workload of n clients. Each commits transactions of one record, one after the other, so a
-// result counts transactions as records.
+// transactions returns a workload of n franz-go clients. Each commits transactions of one record, one after the other, so
+// a result counts transactions as records.
 func transactions(n int) workload {
-	return func(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
-		topic, err := l.mainTopic(ctx)
-		if err != nil {
-			return nil, err
-		}
-		var steps []step
-		for i := range n {
-			client, err := l.producer(topic, 0, kgo.TransactionalID(fmt.Sprint("load-", i)), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
-			if err != nil {
+	return func(ctx context.Context, t *topic) (measured, error) {
+		clients := make([]*kgo.Client, n)
+		for i := range clients {
+			var err error
+			if clients[i], err = t.franz(ctx, append(singleRecords(), kgo.TransactionalID(fmt.Sprint("load-", i)))...); err != nil {
 				return nil, err
 			}
-			steps = append(steps, step{client, func(ctx context.Context) error { return l.commitOne(ctx, client) }})
-			if err := l.commitOne(ctx, client); err != nil { // finds the coordinator, and gets a producer id
+			if err := commitOne(ctx, clients[i]); err != nil { // finds the coordinator, and gets a producer id
 				return nil, err
 			}
 		}
-		return func(ctx context.Context) (totals, error) { return l.repeat(ctx, steps) }, l.setStateFlush(ctx)
+		return func(ctx context.Context, span time.Duration) (totals, error) {
+			end := time.Now().Add(span)
+			return inParallel(n, func(i int) (sum totals, err error) {
+				for ; err == nil && time.Now().Before(end); sum.records++ {
+					err = commitOne(ctx, clients[i])
+				}
+				return sum, err
+			})
+		}, t.setStateFlush(ctx)
 	}
 }
 
-func (l *loader) commitOne(ctx context.Context, client *kgo.Client) error {
+func commitOne(ctx context.Context, client *kgo.Client) error {
 	if err := client.BeginTransaction(); err != nil {
 		return err
 	}
-	if err := client.ProduceSync(ctx, &kgo.Record{Value: l.value[:l.recordBytes]}).FirstErr(); err != nil {
+	if err := client.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr(); err != nil {
 		return err
 	}
 	return client.EndTransaction(ctx, kgo.TryCommit)
 }
 
-// setStateFlush applies -state-flush to the coordinators' topic.
-func (l *loader) setStateFlush(ctx context.Context) error {
-	if l.stateFlush == "" {
-		return nil
-	}
-	change := []kadm.AlterConfig{{Name: "flush.messages", Value: &l.stateFlush}}
-	altered, err := l.admin.AlterTopicConfigs(ctx, change, transactionsTopic)
+// setStateFlush applies the side's setting to the coordinators' topic.
+func (t *topic) setStateFlush(ctx context.Context) error {
+	change := []kadm.AlterConfig{{Name: "flush.messages", Value: &t.side.stateFlush}}
+	altered, err := t.system.admin.AlterTopicConfigs(ctx, change, transactionsTopic)
 	if err == nil {
 		err = altered[0].Err
 	}
 	if err != nil {
 		return fmt.Errorf("set flush.messages of %s: %w", transactionsTopic, err)
 	}
-	return pause(ctx, topicDelay)
-}
-
-// step is what one client repeats during a run. It writes one record.
-type step struct {
-	client *kgo.Client
-	do     func(context.Context) error
-}
-
-// repeat repeats all steps in parallel until the run ends, and closes their clients. It times each repetition.
-func (l *loader) repeat(ctx context.Context, steps []step) (totals, error) {
-	var running sync.WaitGroup
-	latencies, errs := make([][]time.Duration, len(steps)), make([]error, len(steps))
-	for i, s := range steps {
-		running.Go(func() {
-			defer s.client.Close()
-			for began := time.Now(); time.Since(began) < l.span && errs[i] == nil; {
-				sent := time.Now()
-				errs[i] = s.do(ctx)
-				latencies[i] = append(latencies[i], time.Since(sent))
-			}
-		})
-	}
-	running.Wait()
-	var m totals
-	for _, list := range latencies {
-		m.latencies = append(m.latencies, list...)
-	}
-	m.records = int64(len(m.latencies))
-	m.bytes = m.records * int64(l.recordBytes)
-	return m, errors.Join(errs...)
+	sleep.For(ctx, configDelay)
+	return ctx.Err()
 }

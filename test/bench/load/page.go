@@ -1,0 +1,94 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const (
+	pagePath = "docs/operate/performance.md"
+	// publishedSecondsMin is how long each side of a load must have run for the page. Shorter runs exclude writeback.
+	publishedSecondsMin = 30
+)
+
+// resultsPath is the file with the results that the page shows.
+func (s *suite) resultsPath() string { return "test/bench/load/testdata/" + s.name + ".jsonl" }
+
+// publish writes the suite's part of the performance page, its chart and its results into the tree at root.
+func (s *suite) publish(root string, all results) error {
+	files, err := s.files(root, all)
+	if err != nil {
+		return fmt.Errorf("write %s: %w", pagePath, err)
+	}
+	for path, content := range files {
+		path = filepath.Join(root, path)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			return err
+		}
+		if err := os.WriteFile(path, content, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// files returns what publish writes, by path.
+func (s *suite) files(root string, all results) (map[string][]byte, error) {
+	if err := s.checkComplete(all); err != nil {
+		return nil, err
+	}
+	page, err := os.ReadFile(filepath.Join(root, pagePath))
+	if err != nil {
+		return nil, err
+	}
+	begin, end := fmt.Sprintf("<!-- results of %s: begin -->\n", s.name), fmt.Sprintf("<!-- results of %s: end -->\n", s.name)
+	head, rest, _ := strings.Cut(string(page), begin)
+	_, tail, found := strings.Cut(rest, end)
+	if !found {
+		return nil, fmt.Errorf("the page lacks the lines %q and %q", begin, end)
+	}
+	files := map[string][]byte{s.resultsPath(): all.encode(), pagePath: []byte(head + begin + s.markdown(all) + end + tail)}
+	if s.panels != nil {
+		files["docs/images/"+s.name+".svg"] = chart(s.panels, all)
+	}
+	return files, nil
+}
+
+// checkComplete returns an error unless every side of every load has run long enough.
+func (s *suite) checkComplete(all results) error {
+	for _, l := range s.loads {
+		for _, side := range l.sides {
+			seconds := 0.0
+			for _, r := range all.of(l.name, side.name) {
+				seconds += r.Seconds
+			}
+			if seconds < publishedSecondsMin {
+				return fmt.Errorf("%s ran for %.1f s on %s, expected at least %d s; remove its lines from the file of -out, and run it with all systems and longer turns",
+					l.name, seconds, side.name, publishedSecondsMin)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *suite) markdown(all results) string {
+	var out strings.Builder
+	if s.panels != nil {
+		fmt.Fprintf(&out, "\n![Bars that compare Skiff with Kafka; the table below has their values](../images/%s.svg)\n", s.name)
+	}
+	fmt.Fprintf(&out, "\n| %s |\n|%s\n", strings.Join(headings, " | "), strings.Repeat("---|", len(headings)))
+	previous := ""
+	for _, cells := range s.table(all) {
+		name, title := cells[0], ""
+		if name != previous {
+			title = s.loads[slices.IndexFunc(s.loads, func(l load) bool { return l.name == name })].title + " (`" + name + "`)"
+		}
+		previous = name
+		fmt.Fprintf(&out, "| %s | %s |\n", title, strings.ReplaceAll(strings.Join(cells[1:], " | "), "MISSED", "**missed**"))
+	}
+	fmt.Fprintf(&out, "\nEach figure is the median of the rounds (range). %s\n\n", strings.Join(all.conditions(), " "))
+	return out.String()
+}
