@@ -2,7 +2,6 @@ package partlog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -131,7 +130,7 @@ func (l *Log) abortsOf(v *view, i int) (*abortIndex, error) {
 	x := noTransactions
 	if s.transactional.Load() {
 		var err error
-		if x, err = s.readAborts(); err == nil && s != v.active() {
+		if x, err = s.readAborts(s.size.Load()); err == nil && s != v.active() {
 			x = s.onAbortsFile(x)
 		}
 		if err != nil {
@@ -196,19 +195,4 @@ func (s *segment) closeAborts() error {
 		return x.file.drop()
 	}
 	return nil
-}
-
-// dropAborts forgets the index and durably deletes its file, before the segment is shortened. The file is checked only
-// against the segment's size, which could come back with a commit in the place of an abort.
-func (s *segment) dropAborts() error {
-	closed := s.closeAborts()
-	s.aborts.Store(nil)
-	err := s.opts.FS.Remove(segmentFile(s.dir, s.base, abortedSuffix))
-	if isNotExist(err) {
-		return closed
-	}
-	if err == nil {
-		err = s.opts.FS.SyncDir(s.dir)
-	}
-	return errors.Join(closed, err)
 }

@@ -60,13 +60,18 @@ func decodeAborts(b []byte, base, logBytes int64) (*abortIndex, error) {
 	return newAbortIndex(entries, int64At(b, 2)), nil
 }
 
-// readAborts reads the segment's index into memory.
-func (s *segment) readAborts() (*abortIndex, error) {
+// readAborts reads the index of the segment's first size bytes into memory.
+func (s *segment) readAborts(size int64) (*abortIndex, error) {
 	body, err := readSmallFile(s.opts.FS, segmentFile(s.dir, s.base, abortedSuffix), abortedMagic)
 	if err != nil {
 		return nil, err
 	}
-	return decodeAborts(body, s.base, s.size.Load())
+	return decodeAborts(body, s.base, size)
+}
+
+// writeAborts writes the index of the segment's first size bytes, without an fsync.
+func (s *segment) writeAborts(x *abortIndex, size int64) error {
+	return writeSmallFile(s.opts.FS, segmentFile(s.dir, s.base, abortedSuffix), abortedMagic, x.encode(s.base, size), false)
 }
 
 // onAbortsFile returns an index like x that reads its entries from the segment's verified file.
@@ -90,7 +95,7 @@ func (s *segment) saveAborts(keep bool) error {
 	if x == nil {
 		return nil
 	}
-	if err := writeSmallFile(s.opts.FS, segmentFile(s.dir, s.base, abortedSuffix), abortedMagic, x.encode(s.base, s.size.Load()), false); err != nil {
+	if err := s.writeAborts(x, s.size.Load()); err != nil {
 		return err
 	}
 	if !keep {

@@ -3,9 +3,12 @@ package partlog_test
 import (
 	"fmt"
 	"math"
+	"runtime"
 	"testing"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // sixteenKiB is a batch of 16 records of 1000 bytes.
@@ -117,4 +120,60 @@ func BenchmarkRecover(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// BenchmarkManyLogs reports what each step in the life of a broker costs for one of 5,000 logs.
+func BenchmarkManyLogs(b *testing.B) {
+	for _, valueBytes := range []int{100, 10_000} {
+		b.Run(fmt.Sprint(valueBytes, " bytes"), func(b *testing.B) {
+			for b.Loop() {
+				benchManyLogs(b, valueBytes)
+			}
+		})
+	}
+}
+
+func benchManyLogs(b *testing.B, valueBytes int) {
+	root, logs := b.TempDir(), make([]*partlog.Log, 5000)
+	step := func(name string, do func(i int) error) {
+		began := time.Now()
+		for i := range logs {
+			wantError(b, do(i), nil)
+		}
+		b.ReportMetric(float64(time.Since(began).Microseconds())/float64(len(logs)), name+"-µs")
+	}
+	open := func(i int) (err error) {
+		logs[i], err = partlog.Open(fmt.Sprintf("%s/AQIDAAAAAAAAAAAAAAAAAA-%d", root, i), partlog.Options{})
+		return err
+	}
+	write := func(i int) error {
+		producer := &recordbatch.Producer{ID: 1, BaseSequence: int32(logs[i].EndOffset())}
+		_, err := logs[i].Append(batchOf(b, 1, valueBytes, 1, producer), int32(logs[i].EndOffset()), partlog.AppendOptions{})
+		return err
+	}
+	stop := func(i int) error {
+		if i == 0 {
+			partlog.PrepareClose(logs, 1)
+		}
+		return logs[i].Close()
+	}
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc) / float64(len(logs))
+	}
+	before := heap()
+	step("1-create", open)
+	b.ReportMetric(heap()-before, "new-B")
+	step("2-append", write)
+	step("3-stop", stop)
+	step("4-start", open)
+	b.ReportMetric(heap()-before, "used-B")
+	step("5-append", write)
+	for _, l := range logs {
+		wantError(b, l.Abandon(), nil)
+	}
+	step("6-recover", open)
+	step("7-stop", stop)
 }

@@ -111,8 +111,9 @@ func (l *closingLog) stageFiles() (err error) {
 	}
 	v := l.view.Load()
 	for _, s := range v.segments {
-		if x := s.index.Load(); x != nil {
-			offsets, times := s.encodeIndex(x)
+		s.savedBytes = 0
+		if s.index.Load() != nil {
+			offsets, times := encodeIndex(s.currentIndex())
 			stage(segmentFile(l.dir, s.base, indexSuffix), offsets)
 			stage(segmentFile(l.dir, s.base, timeIndexSuffix), times)
 		}

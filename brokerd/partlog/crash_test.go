@@ -120,6 +120,9 @@ func (s *story) retain(bytes int64) error {
 	return nil
 }
 
+// checkpoint saves the state of the active segment if it follows a flush.
+func (s *story) checkpoint() error { return s.retain(-1) }
+
 // prepareClose leaves its errors for the next step to find.
 func (s *story) prepareClose() error {
 	partlog.PrepareClose([]*partlog.Log{s.l}, 1)
@@ -147,7 +150,7 @@ func (s *story) reopen() error {
 func (s *story) steps() []func() error {
 	return []func() error{
 		func() error { return s.append(2, 1) }, func() error { return s.append(3, 1) },
-		s.flush,
+		s.flush, s.checkpoint,
 		func() error { return s.append(1, 2) }, func() error { return s.append(4, 2) },
 		func() error { return s.append(2, 2) }, func() error { return s.append(2, 3) },
 		func() error { return s.retain(-1) },
@@ -165,7 +168,9 @@ func (s *story) steps() []func() error {
 		s.prepareClose, s.reopen, s.reopen,
 		func() error { return s.startOver(100) },
 		func() error { return s.append(3, 7) }, func() error { return s.append(3, 7) }, func() error { return s.append(3, 7) },
-		s.flush,
+		s.flush, s.checkpoint,
+		func() error { return s.append(1, 7) }, func() error { return s.truncate(109) },
+		func() error { return s.append(1, 7) }, s.flush, s.checkpoint,
 		func() error { return s.truncate(100) },
 		func() error { return s.append(3, 8) },
 		s.reopen,

@@ -19,7 +19,8 @@
 //	  |------------------|---------------|-------------|
 //	   trusted at Open    on disk         page cache
 //
-// After a crash, Open verifies everything from the recovery point on and truncates at the first invalid batch.
+// After a crash, Open verifies everything from the recovery point on and truncates at the first invalid batch. It
+// loads the state below that point from files (resume.go).
 //
 // Batches cover the offsets from start to end without gaps, even after compaction (I16).
 //

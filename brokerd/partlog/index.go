@@ -62,7 +62,7 @@ type index struct {
 	entries []indexEntry
 	// legacyTimes is true if the timestamps come from a version 1 time index.
 	legacyTimes bool
-	// transactional is true if the entries come from an offset index of indexTxnVersion.
+	// transactional is true if the offset index has indexTxnVersion. It is set only to read and write the files.
 	transactional bool
 }
 
@@ -94,10 +94,10 @@ func (x *index) seekTime(ts int64) int64 {
 	return int64(x.entries[above-1].position)
 }
 
-// indexHead is the header of both index files. If base or logBytes do not match the segment, the index is stale.
+// indexHead is the header of both index files. Reads use an index only if base and logBytes match the segment.
 //
-// This is what makes old index files harmless. Close saves the index of the active segment. After the next Open,
-// appends grow the segment and leave those files alone, so their checksums are valid but their logBytes is too small.
+// Close and checkpoints save the index of the active segment. Later appends leave those files alone, so their checksums
+// are valid but their logBytes is too small. Only recovery uses them then (resume.go).
 type indexHead struct {
 	base, logBytes       int64
 	newest, newestOffset int64

@@ -59,7 +59,7 @@ type Log struct {
 	// blank is true while the log has no files; see blank.go.
 	blank     bool
 	producers *producers
-	// snapshot is the producer state at the last roll, truncation or recovery. Retain writes it to disk.
+	// snapshot is the producer state at the last roll or truncation, or from recovery. Retain writes it to disk.
 	snapshot *pendingSnapshot
 	// savedPoint is the recovery point in partition.meta. disk guards it and the following fields.
 	savedPoint int64

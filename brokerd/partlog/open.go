@@ -58,7 +58,8 @@ func (l *Log) prepareDir() ([]string, error) {
 
 // contents is what Open found in the directory.
 type contents struct {
-	meta meta
+	names []string
+	meta  meta
 	// known is true if partition.meta could be read.
 	known    bool
 	segments []*segment
@@ -117,7 +118,7 @@ func (l *Log) removeOrphanIndexes(names []string) error {
 
 // readContents reads partition.meta and the size of each segment.
 func (l *Log) readContents(names []string) (contents, error) {
-	var c contents
+	c := contents{names: names}
 	var err error
 	c.meta, err = readMeta(l.opts.FS, l.dir)
 	switch {
@@ -194,9 +195,13 @@ func (l *Log) openClean(c contents) error {
 		s.synced = s.size.Load()
 	}
 	v := &view{segments: c.segments, start: c.meta.start, epochs: epochs}
-	if err := l.install(v, c.meta.end); err != nil {
+	if err := v.active().loadIndex(); err != nil {
 		return err
 	}
+	if err := l.loadProducers(v, c.meta.end); err != nil {
+		return err
+	}
+	l.install(v, c.meta.end)
 	l.flushed.Store(c.meta.end)
 	l.savedPoint, l.epochsSaved = c.meta.recoveryPoint, epochs
 	l.untouched.Store(true)
@@ -204,19 +209,9 @@ func (l *Log) openClean(c contents) error {
 	return nil
 }
 
-// install loads the active index and the producer state, and publishes v with the given end offset.
-func (l *Log) install(v *view, end int64) error {
-	if err := v.active().loadIndex(); err != nil {
-		return err
-	}
-	if err := l.loadProducers(v, end); err != nil {
-		return err
-	}
-	if l.recovered.Unclean {
-		l.snapshotProducers(end)
-	}
+// install publishes v with the given end offset.
+func (l *Log) install(v *view, end int64) {
 	l.next = end
 	l.end.Store(end)
 	l.view.Store(v)
-	return nil
 }

@@ -44,7 +44,7 @@ func (l *Log) replay(v *view, end int64) (*producers, error) {
 	reached := NoOffset
 	first := v.indexOf(v.start)
 	for i, s := range v.segments {
-		if i+1 < len(v.segments) && v.segments[i+1].base <= from {
+		if from == end || i+1 < len(v.segments) && v.segments[i+1].base <= from {
 			continue
 		}
 		if reached != NoOffset && reached != s.base {
@@ -68,6 +68,9 @@ func (l *Log) replay(v *view, end int64) (*producers, error) {
 // newestSnapshot returns the newest readable snapshot between first and end, and its offset. An older snapshot is
 // useless, because the batches after it have been deleted.
 func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
+	if ps, err := readSnapshot(l.opts.FS, l.dir, end, l.opts.MaxProducers); err == nil {
+		return ps, end, nil // after a clean close, which saves listing the directory
+	}
 	offsets, err := l.snapshotOffsets()
 	if err != nil {
 		return nil, 0, err
@@ -90,9 +93,14 @@ func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 // replay calls apply for the segment's batches between from and end. marker is nil unless the batch is one. It returns
 // the offset that it reached, also with ErrCorruptBatch.
 func (s *segment) replay(from, end int64, apply func(h recordbatch.Header, marker *recordbatch.Marker)) (reached int64, err error) {
+	var position int64
+	if from > s.base {
+		if position, err = s.seekOffset(from); err != nil {
+			return s.base, err
+		}
+	}
 	reached = s.base
-	err = s.withFile(func(file File) error {
-		w := s.walker(file, s.scanWindow(), 0)
+	err = s.scan(position, func(w *walker) error {
 		for reached < end {
 			h, err := w.header()
 			if errors.Is(err, io.EOF) || err == nil && h.LastOffset() >= end {

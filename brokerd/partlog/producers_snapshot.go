@@ -16,8 +16,8 @@ const (
 	snapshotHeadBytes = 12
 	producerHeadBytes = 19
 	sentBatchBytes    = 28
-	// keptSnapshots is the number of producer snapshots per log. A restart uses the newest. The older ones avoid a full
-	// replay after a truncation.
+	// keptSnapshots limits the producer snapshots of a log; see pruneSnapshots. A restart uses the newest. The older ones
+	// avoid a full replay after a truncation.
 	keptSnapshots = 3
 	// snapshotTxnVersion is the format with transactions. A snapshot without any keeps version 1, which older builds read.
 	snapshotTxnVersion = 2

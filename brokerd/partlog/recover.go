@@ -20,6 +20,9 @@ type recovery struct {
 	end    int64
 	// checked is the index of the first segment to scan.
 	checked int
+	// producers is the state at end. It is nil if the state at the beginning of the scan is unknown. finish then replays
+	// from a snapshot, which reads some batches again.
+	producers *producers
 }
 
 // recover verifies the log from its recovery point and truncates it at the first invalid batch, like Kafka's LogLoader.
@@ -32,9 +35,10 @@ type recovery struct {
 //
 //	segment 0   segment 100   segment 200                segment 300
 //	[---------] [-----------] [----------250-----------] [------x      ]
-//	 trusted     trusted       headers    checksums ........... truncated
+//	 trusted     trusted       trusted    checksums ........... truncated
 //
-// The headers from 200 on rebuild the index and the epoch history. The scan cannot be limited to the last segment,
+// One scan extends the index, the epoch history, the producers and the aborted transactions. It begins with their saved
+// state (resume.go). Without that, it also reads the headers from 200 on. The scan cannot be limited to the last segment,
 // because roll does not sync. After a power cut, segment 300 can be intact while the end of segment 200 is missing.
 func (l *Log) recover(c contents) error {
 	l.recovered.Unclean = len(c.segments) > 0 || c.known
@@ -88,7 +92,9 @@ func (r *recovery) begin() error {
 	if r.point = trusted; trusted < r.end || trusted != r.meta.recoveryPoint {
 		r.point = r.end
 	}
-	r.epochs = epochs.truncateEnd(r.end)
+	if r.point == r.end || !r.resume(r.segments[r.checked], epochs) {
+		r.epochs, r.producers = epochs.truncateEnd(r.end), r.producersAtBase()
+	}
 	return nil
 }
 
@@ -97,8 +103,11 @@ func (r *recovery) begin() error {
 func (r *recovery) walk() (bad int, position int64, reason, err error) {
 	for i := r.checked; i < len(r.segments); i++ {
 		s := r.segments[i]
-		if s.base != r.end {
+		if i > r.checked && s.base != r.end {
 			return i, 0, fmt.Errorf("%w: segment starts at offset %d, expected %d", ErrCorruptBatch, s.base, r.end), nil
+		}
+		if i > r.checked && r.producers != nil {
+			r.log.snapshot = r.producers.encode(s.base) // the crash may have lost the one that roll took
 		}
 		position, err := r.walkSegment(s)
 		switch {
@@ -107,27 +116,32 @@ func (r *recovery) walk() (bad int, position int64, reason, err error) {
 		case err != nil:
 			return 0, 0, nil, err
 		}
-		r.log.recovered.CheckedBytes += position
+		r.log.recovered.CheckedBytes += position - s.savedBytes
 	}
 	return 0, 0, nil, nil
 }
 
-// walkSegment verifies a segment and builds its index. It returns the position after the last valid batch, and
-// ErrCorruptBatch if that is not the end of the file.
+// walkSegment verifies a segment after its saved prefix, and builds its indexes. It returns the position after the last
+// valid batch, and ErrCorruptBatch if that is not the end of the file.
 func (r *recovery) walkSegment(s *segment) (position int64, err error) {
-	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
-	err = s.withFile(func(file File) error {
-		w := s.walker(file, s.scanWindow(), 0)
-		defer func() { position = w.position }()
-		for {
+	b, nowMs := newIndexBuilder(s.base, s.opts.IndexIntervalBytes), s.opts.Now().UnixMilli()
+	var aborted []abortEntry
+	if position = s.savedBytes; position > 0 {
+		b, aborted = s.builder, s.aborts.Swap(nil).entries
+	}
+	err = s.scan(position, func(w *walker) error {
+		for ; ; position = w.position {
 			h, err := w.header()
 			if errors.Is(err, io.EOF) {
 				return nil
 			}
-			if err != nil {
-				return err
+			if err == nil {
+				err = r.check(w, h)
 			}
-			if err := r.check(&w, h); err != nil {
+			if err == nil {
+				aborted, err = r.replay(w, h, aborted, nowMs)
+			}
+			if err != nil {
 				return err
 			}
 			b.add(h, w.position)
@@ -137,7 +151,35 @@ func (r *recovery) walkSegment(s *segment) (position int64, err error) {
 		}
 	})
 	s.setIndex(b)
+	if !b.transactional {
+		s.aborts.Store(noTransactions)
+	} else if r.producers != nil {
+		s.aborts.Store(newAbortIndex(aborted, r.producers.txns.oldestOpen()))
+	}
 	return position, err
+}
+
+// replay applies the next batch to the producers. It returns aborted, with one more entry if the batch aborts a
+// transaction.
+func (r *recovery) replay(w *walker, h recordbatch.Header, aborted []abortEntry, nowMs int64) ([]abortEntry, error) {
+	if r.producers == nil {
+		return nil, nil
+	}
+	marker, err := w.marker(h)
+	if errors.Is(err, ErrCorruptBatch) {
+		// check has accepted the batch, so it is no reason to truncate. Log.replay decides whether the log can be opened.
+		r.producers = nil
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.producers.update(h, nowMs); inTransaction(h) {
+		if entry, ok := r.producers.updateTransaction(h, marker, nowMs); ok {
+			aborted = append(aborted, entry)
+		}
+	}
+	return aborted, nil
 }
 
 // check verifies the next batch. The checksum does not cover the base offset and the leader epoch, so it compares those
@@ -151,6 +193,9 @@ func (r *recovery) check(w *walker, h recordbatch.Header) error {
 		return fmt.Errorf("%w: batch at offset %d has invalid leader epoch %d (previous epoch %d)", ErrCorruptBatch, h.BaseOffset, h.LeaderEpoch, last.epoch)
 	case h.NextOffset() <= r.point:
 		return nil
+	case h.IsMarker() && h.Size() <= seekWindowBytes:
+		_, err := w.marker(h) // unlike checkCRC, it leaves the whole batch in the window for replay
+		return err
 	}
 	return w.checkCRC(h)
 }
@@ -186,9 +231,8 @@ func (r *recovery) cut(bad int, position int64, reason error) error {
 // batches.
 func (r *recovery) dropSnapshots() error {
 	l := r.log
-	offsets, err := l.snapshotOffsets()
-	if err != nil || len(offsets) == 0 || offsets[len(offsets)-1] <= r.end {
-		return err
+	if offsets := offsetsOf(r.names, snapshotSuffix); len(offsets) == 0 || offsets[len(offsets)-1] <= r.end {
+		return nil
 	}
 	if err := l.removeSnapshots(func(offset int64) bool { return offset > r.end }); err != nil {
 		return err
@@ -216,8 +260,7 @@ func (r *recovery) shorten() error {
 func (r *recovery) lostTo(bad int, position int64) int64 {
 	lost := NoOffset
 	for _, s := range r.segments[bad:] {
-		err := s.withFile(func(file File) error {
-			w := s.walker(file, s.scanWindow(), position)
+		err := s.scan(position, func(w *walker) error {
 			for {
 				h, err := w.header()
 				if err != nil {
@@ -261,12 +304,11 @@ func (r *recovery) finish() error {
 	if !r.known {
 		l.savedPoint = 0
 	}
-	if err := r.segments[len(r.segments)-1].dropAborts(); err != nil { // the segment may have lost its end
+	v := &view{segments: r.segments, start: start, epochs: r.epochs.truncateStart(start)}
+	if err := r.finishActive(v); err != nil {
 		return err
 	}
-	if err := l.install(&view{segments: r.segments, start: start, epochs: r.epochs.truncateStart(start)}, r.end); err != nil {
-		return err
-	}
+	l.install(v, r.end)
 	l.flushed.Store(l.savedPoint)
 	for i, s := range r.segments[:len(r.segments)-1] {
 		if r.segments[i+1].base <= l.savedPoint {
@@ -274,6 +316,28 @@ func (r *recovery) finish() error {
 		}
 	}
 	return r.updateMeta()
+}
+
+// finishActive prepares the last segment and the producers for appends.
+func (r *recovery) finishActive(v *view) error {
+	l, active := r.log, v.active()
+	if active.savedBytes == 0 {
+		// The files may describe bytes that the segment has lost, and would look valid once it has grown again.
+		if err := active.dropIndexFiles(); err != nil {
+			return err
+		}
+	}
+	if r.producers != nil {
+		r.producers.expire(l.opts.Now(), l.opts.ProducerExpiration)
+		l.producers = r.producers
+		l.publishUndecided()
+		return nil
+	}
+	if err := l.loadProducers(v, r.end); err != nil {
+		return err
+	}
+	l.snapshotProducers(r.end)
+	return nil
 }
 
 // finishEmpty opens an empty log, because no valid batch is left.
@@ -291,9 +355,9 @@ func (r *recovery) finishEmpty(start int64) error {
 	if err := unlessNoSpace(empty.create()); err != nil {
 		return err
 	}
-	if err := l.install(&view{segments: []*segment{empty}, start: start}, start); err != nil {
-		return err
-	}
+	l.producers, l.snapshot, r.producers = newProducers(l.opts.MaxProducers), nil, nil
+	l.publishUndecided()
+	l.install(&view{segments: []*segment{empty}, start: start}, start)
 	l.flushed.Store(start)
 	return r.updateMeta()
 }
@@ -302,10 +366,14 @@ func (r *recovery) finishEmpty(start int64) error {
 //
 // For example, the recovery point is 500 and damage has cut the log to 400. If the file kept 500, the next recovery
 // would trust new batches from 400 to 499 that were never flushed.
+//
+// A clean mark may stay if the log has only grown since, as it does while a log is open. That saves two fsyncs. But a
+// power cut can make the mark valid again, so it must not stay beside a snapshot of records that are not flushed.
 func (r *recovery) updateMeta() error {
 	l := r.log
 	v := l.view.Load()
-	if r.known && !r.meta.clean && r.meta.recoveryPoint <= l.next && r.meta.start == v.start {
+	markHarmless := !r.meta.clean || l.next > r.meta.end && r.producers != nil
+	if r.known && markHarmless && r.meta.recoveryPoint <= l.next && r.meta.start == v.start {
 		return nil
 	}
 	return l.writeMeta(l.currentMeta(false), v.epochs)

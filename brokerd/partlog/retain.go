@@ -170,8 +170,9 @@ func (l *Log) deleteOldest(n int) (int, error) {
 
 // checkpoint writes the checkpoint that Retain describes. l.disk must be held.
 //
-// The order is records, then indexes and producer state, then the recovery point. A crash in between leaves the old
-// recovery point, which only makes the next recovery scan more. An idle log writes nothing here.
+// The order is records, then the files of sealed segments, then the recovery point, then the state of the active
+// segment, which recovery uses only up to that point. A crash in between only makes the next recovery scan more. An idle
+// log writes nothing here.
 func (l *Log) checkpoint(now time.Time) error {
 	l.writer.lock()
 	err := l.writable()
@@ -180,22 +181,26 @@ func (l *Log) checkpoint(now time.Time) error {
 	if err == nil && !l.blank {
 		err = unlessNoSpace(v.active().create())
 	}
-	l.writer.unlock()
 	if err != nil {
+		l.writer.unlock()
 		return err
 	}
-	if v.unsynced() {
+	flushing := v.unsynced()
+	state := l.dueState(flushing)
+	l.writer.unlock()
+	if flushing || state != nil && l.flushed.Load() < state.snapshot.offset {
 		if err := l.flush(); err != nil {
 			return err
 		}
 	}
-	if err := l.saveSealed(v, pending); err != nil {
-		return fmt.Errorf("checkpoint %s: %w", l.dir, err)
+	err = l.saveSealed(v, pending)
+	if err == nil && (l.flushed.Load() != l.savedPoint || l.epochsUnsaved) {
+		err = l.saveMeta(false)
 	}
-	if l.flushed.Load() == l.savedPoint && !l.epochsUnsaved {
-		return nil
+	if err == nil && state != nil {
+		err = l.saveState(state)
 	}
-	if err := l.saveMeta(false); err != nil {
+	if err != nil {
 		return fmt.Errorf("checkpoint %s: %w", l.dir, err)
 	}
 	return nil
@@ -242,12 +247,22 @@ func (l *Log) saveSnapshot(p *pendingSnapshot) error {
 	return l.pruneSnapshots()
 }
 
-// pruneSnapshots deletes all but the newest keptSnapshots producer snapshots.
+// pruneSnapshots keeps the newest keptSnapshots producer snapshots at the start of a segment, and as many others. It
+// counts them separately, because truncation and compaction need the older ones. l.disk must be held.
 func (l *Log) pruneSnapshots() error {
 	offsets, err := l.snapshotOffsets()
-	if err != nil || len(offsets) <= keptSnapshots {
+	if err != nil {
 		return err
 	}
-	oldest := offsets[len(offsets)-keptSnapshots]
-	return l.removeSnapshots(func(offset int64) bool { return offset < oldest })
+	v, seen := l.view.Load(), map[bool]int{}
+	for _, offset := range slices.Backward(offsets) {
+		atBase := v.containing(offset).base == offset
+		if seen[atBase]++; seen[atBase] <= keptSnapshots {
+			continue
+		}
+		if err := removeFile(l.opts.FS, snapshotName(l.dir, offset)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

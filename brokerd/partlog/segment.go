@@ -41,6 +41,9 @@ type segment struct {
 	openedMs int64
 	// synced is the size at the last fsync. Log.disk guards it.
 	synced int64
+	// savedBytes is the size of the prefix that the index files describe, or 0 if that is unknown; see resume.go.
+	// Log.disk guards it.
+	savedBytes int64
 
 	// loading is held while an index is loaded or rebuilt. Rebuilding aborts also acquires that of earlier segments.
 	loading gate
@@ -118,9 +121,17 @@ func (s *segment) walker(file File, window []byte, position int64) walker {
 	return walker{file: file, position: position, limit: s.size.Load(), window: window}
 }
 
-// scanWindow returns a buffer for a walk through the whole segment.
-func (s *segment) scanWindow() []byte {
-	return make([]byte, min(max(s.size.Load(), seekWindowBytes), scanWindowBytes))
+// scan runs walk with a walker that starts at position and has a large buffer. It does nothing at the end of the segment.
+func (s *segment) scan(position int64, walk func(w *walker) error) error {
+	if position >= s.size.Load() {
+		return nil
+	}
+	window := scanWindows.Get().(*[]byte)
+	defer scanWindows.Put(window)
+	return s.withFile(func(file File) error {
+		w := s.walker(file, *window, position)
+		return walk(&w)
+	})
 }
 
 // create creates the file of a new segment, unless it has done so before. Log.writer must be held.

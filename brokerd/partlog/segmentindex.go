@@ -107,8 +107,7 @@ func (s *segment) useFiles(entries int) {
 // of later ones returns an error.
 func (s *segment) buildIndex() (indexBuilder, error) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
-	err := s.withFile(func(file File) error {
-		w := s.walker(file, s.scanWindow(), 0)
+	err := s.scan(0, func(w *walker) error {
 		for {
 			h, err := w.header()
 			if errors.Is(err, io.EOF) || errors.Is(err, ErrCorruptBatch) {
@@ -138,22 +137,43 @@ func (s *segment) loadIndex() error {
 		s.setIndex(b)
 		return s.closeIndexFiles()
 	}
+	s.restoreIndex(x, head)
+	return s.closeIndexFiles()
+}
+
+// restoreIndex publishes an index that was read from the files, so that later batches extend it.
+func (s *segment) restoreIndex(x *index, head indexHead) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
 	b.entries, b.newest, b.newestOffset, b.transactional = x.entries, head.newest, head.newestOffset, x.transactional
 	if n := len(x.entries); n > 0 {
 		b.indexedAt = int64(x.entries[n-1].position)
 	}
 	s.setIndex(b)
-	return s.closeIndexFiles()
+	s.savedBytes = head.logBytes
 }
 
 // encodeIndex returns the content of the offset index and of the time index.
-func (s *segment) encodeIndex(x *index) (offsets, times []byte) {
-	head, version := indexHead{s.base, s.size.Load(), s.newest.Load(), s.newestOffset.Load()}, uint32(1)
-	if s.transactional.Load() {
+func encodeIndex(x *index, head indexHead) (offsets, times []byte) {
+	version := uint32(1)
+	if x.transactional {
 		version = indexTxnVersion
 	}
 	return sealVersion(indexMagic, version, x.encodeOffsets(head)), sealEnvelope(timeIndexMagic, x.encodeTimes(head))
+}
+
+// currentIndex returns the in-memory index with its header. No append may run meanwhile.
+func (s *segment) currentIndex() (*index, indexHead) {
+	x := &index{entries: s.index.Load().entries, transactional: s.transactional.Load()}
+	return x, indexHead{s.base, s.size.Load(), s.newest.Load(), s.newestOffset.Load()}
+}
+
+// writeIndex writes both index files without an fsync.
+func (s *segment) writeIndex(x *index, head indexHead) error {
+	offsets, times := encodeIndex(x, head)
+	if err := writeSealed(s.opts.FS, segmentFile(s.dir, s.base, indexSuffix), offsets, false); err != nil {
+		return err
+	}
+	return writeSealed(s.opts.FS, segmentFile(s.dir, s.base, timeIndexSuffix), times, false)
 }
 
 // saveIndex writes the index files. It frees the in-memory indexes unless keep is true. Log.disk must be held.
@@ -163,14 +183,11 @@ func (s *segment) encodeIndex(x *index) (offsets, times []byte) {
 // It publishes the files before it clears the in-memory index, so a concurrent reader always finds one of them.
 func (s *segment) saveIndex(keep bool) error {
 	x := s.index.Load()
+	s.savedBytes = 0
 	if err := s.saveAborts(keep); err != nil || x == nil {
 		return err
 	}
-	offsets, times := s.encodeIndex(x)
-	if err := writeSealed(s.opts.FS, segmentFile(s.dir, s.base, indexSuffix), offsets, false); err != nil {
-		return err
-	}
-	if err := writeSealed(s.opts.FS, segmentFile(s.dir, s.base, timeIndexSuffix), times, false); err != nil {
+	if err := s.writeIndex(s.currentIndex()); err != nil {
 		return err
 	}
 	if !keep {
@@ -188,4 +205,21 @@ func (s *segment) closeIndexFiles() error {
 		return nil
 	}
 	return errors.Join(files.offsets.drop(), files.times.drop())
+}
+
+// dropIndexFiles durably deletes the files that are derived from the segment.
+func (s *segment) dropIndexFiles() error {
+	s.savedBytes = 0
+	removed := false
+	for _, suffix := range indexSuffixes {
+		err := s.opts.FS.Remove(segmentFile(s.dir, s.base, suffix))
+		if err != nil && !isNotExist(err) {
+			return err
+		}
+		removed = removed || err == nil
+	}
+	if !removed {
+		return nil
+	}
+	return s.opts.FS.SyncDir(s.dir)
 }

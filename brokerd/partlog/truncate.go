@@ -193,16 +193,17 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 // cutTo durably truncates the segment and its index at position. It holds s.loading, so that a concurrent reader cannot
 // load the old index.
 //
-// The index files must be deleted. They are checked only against the segment's base and size, and the segment could
-// grow back to its old size with different batches.
+// The index files must be deleted first, unless they describe only bytes that stay. They are checked only against the
+// segment's base and size, and the segment could grow back to that size with a commit in the place of an abort.
 func (s *segment) cutTo(position int64) error {
 	s.loading.lock()
 	defer s.loading.unlock()
-	if err := errors.Join(s.closeIndexFiles(), s.dropAborts()); err != nil {
+	if err := errors.Join(s.closeIndexFiles(), s.closeAborts()); err != nil {
 		return err
 	}
-	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
-		if err := removeFile(s.opts.FS, segmentFile(s.dir, s.base, suffix)); err != nil {
+	s.aborts.Store(nil)
+	if s.savedBytes == 0 || s.savedBytes > position {
+		if err := s.dropIndexFiles(); err != nil {
 			return err
 		}
 	}

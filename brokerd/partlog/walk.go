@@ -37,7 +37,10 @@ type walker struct {
 	held   int
 }
 
-var seekWindows = sync.Pool{New: func() any { b := make([]byte, seekWindowBytes); return &b }}
+var (
+	seekWindows = sync.Pool{New: func() any { b := make([]byte, seekWindowBytes); return &b }}
+	scanWindows = sync.Pool{New: func() any { b := make([]byte, scanWindowBytes); return &b }}
+)
 
 // header returns the header of the next batch without advancing. It returns io.EOF at the end of the segment, and
 // ErrCorruptBatch for an invalid or incomplete batch.
@@ -72,6 +75,9 @@ func (w *walker) checkCRC(h recordbatch.Header) error {
 	end := w.position + h.Size()
 	for position := w.position + recordbatch.ChecksumStart; position < end; {
 		n := int(min(end-position, int64(len(w.window))))
+		if held := w.at + int64(w.held) - position; position >= w.at && held > 0 {
+			n = min(n, int(held)) // a refill would read these bytes again
+		}
 		b, err := w.bytes(position, n)
 		if err != nil {
 			return err
