@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// bulkWorkers is the number of goroutines that write and rename files in PrepareClose.
+// bulkWorkers is the number of goroutines that write files in PrepareClose.
 const bulkWorkers = 8
 
 // BulkSyncer is an FS that can sync a whole file system with one call.
@@ -50,28 +50,31 @@ func PrepareClose(logs []*Log, minLogs int) {
 type closingLog struct {
 	*Log
 	syncer BulkSyncer
-	// staged lists the files, except partition.meta, that were written under their temporary names.
-	staged []string
-	// skipped is true if the disk had no space for those files. Close then does the work.
+	// inPlace is true if partition.meta and leader-epochs are overwritten, and false if they are staged and renamed.
+	inPlace bool
+	// skipped is true if the disk had no space for the log's files. Close then does the work.
 	skipped bool
 }
 
 // prepareDevice marks the logs of one file system clean. A power cut can keep any subset of the writes since the last
-// sync, so each step may rely only on the steps before it. For example, if partition.meta were renamed together with
+// sync, so each step may rely only on the steps before it. For example, if partition.meta were written together with
 // leader-epochs, the next Open could trust a clean mark next to an outdated epoch history.
 //
 //	power cut during   the next Open finds
-//	stageFiles         temporary files, which it deletes, and the old partition.meta
-//	renameFiles        all records, old or new small files, and the old partition.meta
-//	renameMeta         all records, the new small files, and the old or new partition.meta
+//	stageFiles         temporary files, which it deletes, and the old small files
+//	writeFiles         all records; old, new or damaged small files; and the old partition.meta
+//	markClean          all records, the new small files, and the old, new or damaged partition.meta
 //
-// Every log stays locked through all three steps, so that no append makes the staged files outdated.
+// It overwrites most files in place, because a new file and a rename cost several times as much. Open rebuilds a damaged
+// file from the records.
+//
+// Every log stays locked through all steps, so that no append makes the files outdated.
 func prepareDevice(logs []*closingLog) {
 	for _, l := range logs {
 		defer l.endCleaning()()
 		defer l.exclusive()()
 	}
-	for _, step := range []func(*closingLog) error{(*closingLog).stageFiles, (*closingLog).renameFiles, (*closingLog).renameMeta} {
+	for _, step := range []func(*closingLog) error{(*closingLog).stageFiles, (*closingLog).writeFiles, (*closingLog).markClean} {
 		forEachWritable(logs, step)
 		if err := logs[0].syncer.SyncDevice(logs[0].dir); err != nil {
 			forEachWritable(logs, func(*closingLog) error { return err })
@@ -101,60 +104,95 @@ func forEachWritable(logs []*closingLog, step func(*closingLog) error) {
 	workers.Wait()
 }
 
-// stageFiles writes the same files as Close, but under temporary names, which Open deletes.
-func (l *closingLog) stageFiles() (err error) {
-	stage := func(name string, raw []byte) {
-		if err == nil {
-			err = writeTmp(l.opts.FS, name+tmpSuffix, raw, false)
-			l.staged = append(l.staged, name)
-		}
-	}
+// stageFiles writes partition.meta and leader-epochs under temporary names, unless damage to them would be harmless.
+// Without them, recovery scans the whole log, and takes the log start offset from the name of the first segment.
+func (l *closingLog) stageFiles() error {
 	v := l.view.Load()
-	for _, s := range v.segments {
-		s.savedBytes = 0
-		if s.index.Load() != nil {
-			offsets, times := encodeIndex(s.currentIndex())
-			stage(segmentFile(l.dir, s.base, indexSuffix), offsets)
-			stage(segmentFile(l.dir, s.base, timeIndexSuffix), times)
-		}
-		if x := s.unsavedAborts(); x != nil {
-			stage(segmentFile(l.dir, s.base, abortedSuffix), sealEnvelope(abortedMagic, x.encode(s.base, s.size.Load())))
+	l.epochsUnsaved = l.epochsUnsaved || !slices.Equal(v.epochs, l.epochsSaved)
+	if l.inPlace = v.start == v.segments[0].base && l.SizeBytes() <= checkpointBytes; l.inPlace {
+		return nil
+	}
+	if l.epochsUnsaved {
+		if err := writeTmp(l.opts.FS, filepath.Join(l.dir, epochsName+tmpSuffix), sealEnvelope(epochsMagic, v.epochs.encode()), false); err != nil {
+			return err
 		}
 	}
-	stage(snapshotName(l.dir, l.next), l.producers.encode(l.next).sealed())
-	if l.epochsUnsaved || !slices.Equal(v.epochs, l.epochsSaved) {
-		stage(filepath.Join(l.dir, epochsName), sealEnvelope(epochsMagic, v.epochs.encode()))
-	}
-	if err != nil {
-		return err
-	}
-	m := l.currentMeta(true)
-	m.recoveryPoint = l.next
-	return writeTmp(l.opts.FS, filepath.Join(l.dir, metaName+tmpSuffix), sealEnvelope(metaMagic, m.encode()), false)
+	return writeTmp(l.opts.FS, filepath.Join(l.dir, metaName+tmpSuffix), l.cleanMeta(), false)
 }
 
-// renameFiles checks that the records reached the disk, and gives the files that describe them their final names.
-func (l *closingLog) renameFiles() error {
-	for _, s := range l.view.Load().segments {
+// writeFiles checks that the records reached the disk, and writes the files that describe them.
+func (l *closingLog) writeFiles() error {
+	v := l.view.Load()
+	for _, s := range v.segments {
 		if s.synced < s.size.Load() {
 			if err := s.withFile(l.syncer.WritebackError); err != nil {
 				return err
 			}
 		}
 	}
-	for _, name := range l.staged {
-		if err := l.opts.FS.Rename(name+tmpSuffix, name); err != nil {
-			return noSpace(err)
+	if !l.tiny() {
+		if err := l.writeState(); err != nil {
+			return err
 		}
 	}
-	return nil
+	if !l.epochsUnsaved {
+		return nil
+	}
+	return l.put(epochsName, sealEnvelope(epochsMagic, v.epochs.encode()))
 }
 
-// renameMeta sets the clean mark.
-func (l *closingLog) renameMeta() error {
-	name := filepath.Join(l.dir, metaName)
-	if err := l.opts.FS.Rename(name+tmpSuffix, name); err != nil {
-		return noSpace(err)
+// put replaces one of the files that stageFiles has decided about.
+func (l *closingLog) put(file string, raw []byte) error {
+	name := filepath.Join(l.dir, file)
+	if l.inPlace {
+		return overwrite(l.opts.FS, name, raw)
+	}
+	return noSpace(l.opts.FS.Rename(name+tmpSuffix, name))
+}
+
+// tiny reports whether the log has at most one index interval of records, from offset 0 on and without transactions.
+// Open then rebuilds the index and the producers faster than it could read their files.
+func (l *closingLog) tiny() bool {
+	s := l.view.Load().active()
+	return s.base == 0 && s.size.Load() <= int64(l.opts.IndexIntervalBytes) && !s.transactional.Load()
+}
+
+// writeState writes the indexes that are in memory, and the producer snapshot.
+func (l *closingLog) writeState() (err error) {
+	write := func(name string, raw []byte) {
+		if err == nil {
+			err = overwrite(l.opts.FS, name, raw)
+		}
+	}
+	for _, s := range l.view.Load().segments {
+		s.savedBytes = 0
+		if x := s.unsavedAborts(); x != nil {
+			write(segmentFile(l.dir, s.base, abortedSuffix), sealEnvelope(abortedMagic, x.encode(s.base, s.size.Load())))
+		}
+		if s.index.Load() != nil {
+			offsets, times := encodeIndex(s.currentIndex())
+			write(segmentFile(l.dir, s.base, indexSuffix), offsets)
+			write(segmentFile(l.dir, s.base, timeIndexSuffix), times)
+		}
+	}
+	// An intact snapshot stays. It may be the only trace of deleted batches, so it cannot be rebuilt.
+	if _, unusable := readSnapshot(l.opts.FS, l.dir, l.next, l.opts.MaxProducers); unusable != nil {
+		write(snapshotName(l.dir, l.next), l.producers.encode(l.next).sealed())
+	}
+	return err
+}
+
+// cleanMeta returns partition.meta with the clean mark.
+func (l *closingLog) cleanMeta() []byte {
+	m := l.currentMeta(true)
+	m.recoveryPoint = l.next
+	return sealEnvelope(metaMagic, m.encode())
+}
+
+// markClean sets the clean mark.
+func (l *closingLog) markClean() error {
+	if err := l.put(metaName, l.cleanMeta()); err != nil || l.tiny() {
+		return err
 	}
 	return l.pruneSnapshots()
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // All files except the segments have the header of [disk.Seal]. A file is written as NAME.tmp and renamed; see also
-// writeFixedFile.
+// writeFixedFile and prepareDevice.
 const (
 	// smallFileBytesMax bounds a file that is read whole.
 	smallFileBytesMax = 256 << 20
@@ -155,6 +155,23 @@ func writeWhole(fsys FS, name string, raw []byte, durable bool) (err error) {
 		return f.Sync()
 	}
 	return nil
+}
+
+// overwrite replaces a file in place, without an fsync. A crash or an error can leave it damaged.
+func overwrite(fsys FS, name string, raw []byte) (err error) {
+	f, err := fsys.Open(name, true)
+	if err != nil {
+		return noSpace(err)
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if _, err := f.WriteAt(raw, 0); err != nil {
+		return noSpace(err)
+	}
+	size, err := f.Size()
+	if err == nil && size > int64(len(raw)) {
+		err = f.Truncate(int64(len(raw)))
+	}
+	return err
 }
 
 // removeFile removes a file if it exists.
