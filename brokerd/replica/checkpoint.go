@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
@@ -87,11 +88,15 @@ func encodeHighWatermarks(highs map[string]int64) []byte {
 func ShortenedLogs(fsys partlog.FS, dirs []string, assigned func(fsm.PartitionID) bool) (names []string) {
 	for _, dir := range dirs {
 		highs, _ := readHighWatermarks(dir) // Open logs the error
-		for id, high := range highs {
-			if name := stray.PartitionName(id); high > 0 && assigned(id) && isShortened(fsys, dirs, name, high) {
+		ids := slices.DeleteFunc(slices.Collect(maps.Keys(highs)), func(id fsm.PartitionID) bool { return highs[id] == 0 || !assigned(id) })
+		var mu sync.Mutex // guards names
+		forEachParallel(openersMax, [][]fsm.PartitionID{ids}, func(id fsm.PartitionID) {
+			if name := stray.PartitionName(id); isShortened(fsys, dirs, name, highs[id]) {
+				mu.Lock()
+				defer mu.Unlock()
 				names = append(names, name)
 			}
-		}
+		})
 	}
 	slices.Sort(names)
 	return names
