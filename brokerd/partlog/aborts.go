@@ -85,9 +85,10 @@ func (l *Log) abortedBetween(v *view, from, to int64) ([]abortEntry, error) {
 }
 
 // listAborted returns the list for a read_committed reader of the given batches, sorted by first offset. The list is
-// empty if no batch is transactional, so a log without transactions never searches.
-func (l *Log) listAborted(v *view, info ReadInfo) ([]AbortedTxn, error) {
-	transactional := false
+// empty if no batch is transactional, so a log without transactions never searches. The batches of a region are not
+// read, so there it depends on the whole segment.
+func (l *Log) listAborted(v *view, info ReadInfo, region span) ([]AbortedTxn, error) {
+	transactional := region.segment != nil && region.segment.transactional.Load()
 	for rest := info.Records; len(rest) > 0 && !transactional; {
 		h, err := parseHeader(rest)
 		if err != nil {

@@ -69,9 +69,10 @@ type index struct {
 // noEntries is the index of every segment that is smaller than one interval.
 var noEntries = &index{}
 
-// floorOffset returns the position of the last entry at or before the relative offset, or 0 if no such entry exists.
-func floorOffset(n int, at func(i int) (relative, position uint32), relative int64) int64 {
-	above := sort.Search(n, func(i int) bool { r, _ := at(i); return int64(r) > relative })
+// floorOffset returns the position of the last entry that is at or before the relative offset, and below the position
+// limit. It returns 0 if no such entry exists.
+func floorOffset(n int, at func(i int) (relative, position uint32), relative, limit int64) int64 {
+	above := sort.Search(n, func(i int) bool { r, position := at(i); return int64(r) > relative || int64(position) >= limit })
 	if above == 0 {
 		return 0
 	}
@@ -79,10 +80,10 @@ func floorOffset(n int, at func(i int) (relative, position uint32), relative int
 	return int64(position)
 }
 
-func (x *index) seekOffset(relative int64) int64 {
+func (x *index) seekOffset(relative, limit int64) int64 {
 	return floorOffset(len(x.entries), func(i int) (uint32, uint32) {
 		return x.entries[i].relative, x.entries[i].position
-	}, relative)
+	}, relative, limit)
 }
 
 // seekTime returns the last indexed position that has only timestamps below ts before it.
@@ -209,7 +210,7 @@ func (b *indexBuilder) add(h recordbatch.Header, position int64) {
 }
 
 // seekOffset is like index.seekOffset, but searches the file. Old segments therefore need no memory for their index.
-func (f *indexFiles) seekOffset(relative int64) (position int64, err error) {
+func (f *indexFiles) seekOffset(relative, limit int64) (position int64, err error) {
 	file, err := f.offsets.acquire()
 	if err != nil {
 		return 0, err
@@ -221,7 +222,7 @@ func (f *indexFiles) seekOffset(relative int64) (position int64, err error) {
 			err = e
 		}
 		return binary.BigEndian.Uint32(b[:]), binary.BigEndian.Uint32(b[4:])
-	}, relative)
+	}, relative, limit)
 	return position, err
 }
 

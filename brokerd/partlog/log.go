@@ -53,6 +53,8 @@ type Log struct {
 	// untouched is true if the log is blank, or has not changed since the last clean close. Close then has nothing to
 	// write. A leader epoch without records is not a change; see KeepLatestEpoch.
 	untouched atomic.Bool
+	// unmarkable is true if the file system cannot store the marks of sent.go. Reads then return no regions.
+	unmarkable atomic.Bool
 
 	// next is the offset of the next batch. writer guards next, blank, producers and snapshot.
 	next int64

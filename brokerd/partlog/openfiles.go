@@ -5,17 +5,24 @@ import (
 	"fmt"
 	"io/fs"
 	"sync"
+	"sync/atomic"
 )
 
 // minOpenFiles is the smallest budget: enough for a read, a write and an
 // index at once.
 const minOpenFiles = 8
 
+// regionsPart is the fraction (1/n) of a budget that limits its open regions (I20). Each holds a file open for as long as
+// its consumer does not read.
+const regionsPart = 2
+
 // FileBudget limits the number of open files of all logs that share it. Kafka keeps every segment open and needs a very
 // high file limit. Here files are opened on demand and idle ones are closed. A file in use is never closed, so calls in
 // progress can exceed the limit.
 type FileBudget struct {
 	limit int
+	// regions counts the open regions.
+	regions atomic.Int64
 
 	// mu guards the following fields. While it is held, a handle's lock may only be acquired with TryLock.
 	mu sync.Mutex

@@ -124,6 +124,8 @@ type ReadInfo struct {
 	// Records are whole record batches as stored; empty when there is
 	// nothing to read yet. The caller owns them.
 	Records []byte
+	// Region, if not nil, holds the batches instead of Records; see ReadRequest.AllowRegion. The caller must close it.
+	Region *Region
 	// FirstOffset is the base offset of the first batch, which may be below the requested offset. NextOffset is the
 	// offset for the next read.
 	FirstOffset, NextOffset int64

@@ -36,6 +36,10 @@ type ReadRequest struct {
 	SkipEmpty bool
 	// ListAborted is for read_committed, with the last stable offset as UpTo. It fills ReadInfo.Aborted.
 	ListAborted bool
+	// AllowRegion lets a large read return ReadInfo.Region instead of copying the batches. UpTo should be at most the high
+	// watermark, because truncating a region is slow. Only the headers at both ends of a region are checked, and SkipEmpty
+	// does not apply to empty batches that the log has copied from a leader.
+	AllowRegion bool
 	// Buffer returns the memory to read into, with a length between least and most. It must not block. If it returns nil,
 	// the read returns no records. If Buffer is nil, the read allocates.
 	Buffer func(least, most int) []byte
@@ -53,10 +57,17 @@ func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
 		err := l.readConsistent(func(v *view, end int64) (err error) {
 			// One attempt reads both. Otherwise compaction could remove a marker and its entry in between.
 			if info, err = l.readFrom(v, end, &r); err == nil && r.ListAborted {
-				info.Aborted, err = l.listAborted(v, info)
+				info.Aborted, err = l.listAborted(v, info, r.span)
 			}
 			return err
 		})
+		if err == nil && r.span.segment != nil {
+			if info.Region = l.openRegion(r.span); info.Region != nil {
+				return info, nil
+			}
+			r.AllowRegion = false
+			continue
+		}
 		if invariants.Enabled && err == nil && r.ListAborted {
 			l.assertAbortsListed(info)
 		}
@@ -112,6 +123,8 @@ type logRead struct {
 	buf []byte
 	// refused is true if Buffer returned nil.
 	refused bool
+	// span is zero unless the last attempt has found a region.
+	span span
 }
 
 // buffer returns between least and most bytes, or nil. It reuses the memory of the previous attempt if it can.
@@ -175,6 +188,7 @@ func (l *Log) readError(err error) error {
 // to 199.
 func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 	info := ReadInfo{FirstOffset: r.Offset, NextOffset: r.Offset}
+	r.span = span{}
 	if l.closed.Load() {
 		return info, ErrClosed
 	}
@@ -197,6 +211,12 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 			return err
 		}
 		most := min(max(int64(r.MaxBytes), first.Size()), w.limit-w.position, math.MaxInt32)
+		if r.AllowRegion && most >= RegionBytesMin && l.allowsRegion(file, first) {
+			if next, ok := l.maybeSpan(v, r, w, most, upTo); ok {
+				info.FirstOffset, info.NextOffset = first.BaseOffset, next
+				return nil
+			}
+		}
 		buf := r.buffer(int(first.Size()), int(most))
 		if buf == nil {
 			return nil

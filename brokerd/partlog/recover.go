@@ -249,6 +249,9 @@ func (r *recovery) shorten() error {
 	if len(r.segments) == 0 {
 		return nil
 	}
+	if err := r.unshare(); err != nil {
+		return err
+	}
 	last := r.segments[len(r.segments)-1]
 	return last.withFile(func(file File) error {
 		return errors.Join(file.Truncate(last.size.Load()), file.Sync())

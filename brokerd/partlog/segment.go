@@ -23,6 +23,8 @@ type segment struct {
 	// size is the length of the complete batches in the file. Readers stop there, so they never see a partial write. It
 	// changes only under Log.writer.
 	size atomic.Int64
+	// sent is at most the mark of the file; see sent.go.
+	sent atomic.Int64
 	// index is the in-memory index. If it is nil, the index files are used.
 	index atomic.Pointer[index]
 	// newest is the highest timestamp, and newestOffset is the base offset of the first batch with it. They are valid

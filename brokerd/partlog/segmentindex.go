@@ -4,20 +4,24 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // seekOffset returns a position at or shortly before the batch that contains offset.
-func (s *segment) seekOffset(offset int64) (int64, error) {
+func (s *segment) seekOffset(offset int64) (int64, error) { return s.seekBelow(offset, math.MaxInt64) }
+
+// seekBelow is like seekOffset, but the position is also below limit.
+func (s *segment) seekBelow(offset, limit int64) (int64, error) {
 	x, files, err := s.indexes()
 	switch {
 	case err != nil:
 		return 0, err
 	case x != nil:
-		return x.seekOffset(offset - s.base), nil
+		return x.seekOffset(offset-s.base, limit), nil
 	}
-	return files.seekOffset(offset - s.base)
+	return files.seekOffset(offset-s.base, limit)
 }
 
 // seekTime returns a position before which all batches are older than ts.

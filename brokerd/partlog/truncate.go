@@ -15,6 +15,9 @@ import (
 //
 // Batches are never split. If one batch holds offsets 40 to 49, TruncateTo(45) leaves the end at 40. Callers must read
 // EndOffset afterwards.
+//
+// Removing batches that were part of a Region needs space for a copy of their segment. Without it, the error is ErrNoSpace
+// and the log is unchanged.
 func (l *Log) TruncateTo(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: truncate to %d", ErrOffsetOutOfRange, offset)
@@ -30,12 +33,15 @@ func (l *Log) TruncateTo(offset int64) error {
 	if offset < v.segments[0].base {
 		return l.runTruncation(func() error { return l.startOver(v, offset) })
 	}
-	kept := v.segments[:1+slices.Index(v.segments, v.containing(offset))]
-	end, position, err := kept[len(kept)-1].boundary(offset)
+	last := v.indexOf(offset)
+	end, position, err := v.segments[last].boundary(offset)
 	if err != nil {
 		return fmt.Errorf("truncate %s to %d: %w", l.dir, offset, err)
 	}
-	return l.runTruncation(func() error { return l.cut(v, slices.Clip(kept), end, position) })
+	if v, err = l.unshare(v, last, position); err != nil {
+		return err
+	}
+	return l.runTruncation(func() error { return l.cut(v, slices.Clip(v.segments[:last+1]), end, position) })
 }
 
 // SizeFrom returns the base offset of the batch that contains offset, and the size of the log from that batch on. That

@@ -1,0 +1,162 @@
+package partlog
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
+)
+
+// RegionBytesMin is the smallest Region. Copying fewer bytes is cheaper than the system calls of a region.
+const RegionBytesMin = 32 << 10
+
+// SendableFile is a File that can pass its pages to a socket. Only such a file has regions.
+type SendableFile interface {
+	File
+	// Sent returns the last mark that a process has set since the machine started, or 0.
+	Sent() (int64, error)
+	// MarkSent stores a mark with the file. It need not survive a restart of the machine.
+	MarkSent(mark int64) error
+	// SendTo sends n bytes from position on, and returns how many it sent. That is less than n only with an error.
+	SendTo(socket syscall.RawConn, position int64, n int) (int, error)
+}
+
+// Socket is a connection to which a Region can be sent, such as a *net.TCPConn.
+type Socket interface {
+	io.Writer
+	syscall.Conn
+}
+
+// Region is a range of whole batches that stays in its segment file until it is sent. Its bytes never change, whatever
+// happens to the log (I33). It holds the file open, so it must be closed. It is not safe for concurrent use.
+type Region struct {
+	handle *handle
+	file   SendableFile
+	// position is the next byte to send, and end the position after the last batch.
+	position, end int64
+}
+
+// Len returns the number of bytes that have not been sent. It returns 0 for nil.
+func (r *Region) Len() int {
+	if r == nil {
+		return 0
+	}
+	return int(r.end - r.position)
+}
+
+// Send sends the next n bytes, or all that remain. The error is ErrStorage if the file cannot be read.
+func (r *Region) Send(socket Socket, n int) error {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return err
+	}
+	for end := min(r.position+int64(n), r.end); r.position < end; {
+		sent, err := r.file.SendTo(raw, r.position, int(end-r.position))
+		r.position += int64(sent)
+		if errors.Is(err, syscall.EIO) {
+			return r.readError(err)
+		}
+		// Other errors do not say which side has failed, and some file systems do not support the call.
+		if err != nil {
+			if err := r.copyTo(socket, end); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// copyTo sends some of the bytes below end through a buffer.
+func (r *Region) copyTo(socket Socket, end int64) error {
+	buf := make([]byte, min(end-r.position, scanWindowBytes))
+	if err := readFull(r.file, buf, r.position); err != nil {
+		return r.readError(err)
+	}
+	n, err := socket.Write(buf)
+	r.position += int64(n)
+	return err
+}
+
+func (r *Region) readError(err error) error {
+	return fmt.Errorf("%w: send %s: %w", ErrStorage, r.handle.name, err)
+}
+
+// Close releases the file. Call it exactly once.
+func (r *Region) Close() {
+	r.handle.release()
+	r.handle.budget.regions.Add(-1)
+}
+
+// span is where one attempt of a read has found a region.
+type span struct {
+	segment    *segment
+	start, end int64
+	// readable is end, or the segment's size if the reader may read all of it. One mark then covers all its regions.
+	readable   int64
+	generation uint64
+}
+
+// allowsRegion reports whether a read that begins with the batch first may return a region.
+//
+// A region cannot leave out empty batches. Compaction leaves those below the cleaned offset.
+func (l *Log) allowsRegion(file File, first recordbatch.Header) bool {
+	_, sendable := file.(SendableFile)
+	return sendable && !l.unmarkable.Load() && first.RecordCount > 0 && first.BaseOffset >= l.cleaned.Load()
+}
+
+// maybeSpan sets r.span to the whole batches below upTo in the most bytes at start, and returns the offset after them. It
+// reports false if they are too few for a region. It also does so after an error, which the ordinary read then reports.
+func (l *Log) maybeSpan(v *view, r *logRead, w walker, most, upTo int64) (next int64, ok bool) {
+	i := v.indexOf(r.Offset)
+	s, start := v.segments[i], w.position
+	indexed, err := s.seekBelow(upTo-1, start+most)
+	if err != nil {
+		return 0, false
+	}
+	window := seekWindows.Get().(*[]byte)
+	defer seekWindows.Put(window)
+	for w = (walker{file: w.file, position: max(start, indexed), limit: w.limit, window: *window}); w.position < start+most; {
+		h, err := w.header()
+		if err != nil || h.BaseOffset > upTo {
+			return 0, false
+		}
+		if next = h.BaseOffset; h.LastOffset() >= upTo || w.position+h.Size() > start+most {
+			break
+		}
+		next = h.NextOffset()
+		w.skip(h)
+	}
+	if w.position-start < RegionBytesMin {
+		return 0, false
+	}
+	r.span = span{segment: s, start: start, end: w.position, readable: w.position, generation: l.generation.Load()}
+	if s != v.active() && v.segments[i+1].base <= upTo {
+		r.span.readable = w.limit
+	}
+	return next, true
+}
+
+// openRegion returns the region of a span. It returns nil if too many regions are open, if the file cannot be marked, or if
+// the log has changed since the read.
+func (l *Log) openRegion(at span) *Region {
+	s, budget := at.segment, l.opts.Files
+	if budget.regions.Add(1) > int64(budget.limit/regionsPart) {
+		budget.regions.Add(-1)
+		return nil
+	}
+	file, err := s.log.acquire()
+	if err != nil {
+		budget.regions.Add(-1)
+		return nil
+	}
+	sendable, ok := file.(SendableFile)
+	r := &Region{handle: s.log, file: sendable, position: at.start, end: at.end}
+	marked := ok && (at.end <= s.sent.Load() || l.maybeMarkSent(s, sendable, at.readable, at.generation))
+	if !marked || l.generation.Load() != at.generation {
+		r.Close()
+		return nil
+	}
+	return r
+}
