@@ -98,6 +98,8 @@ var metrics = []metric{
 	counter("skiff_broker_throttled_total", "Requests and connections that exceeded a client or IP quota.", func(s Status) int64 { return s.Kafka.Throttled }),
 	counter("skiff_broker_throttle_seconds_total", "Total time for which quotas paused connections.", func(s Status) int64 { return int64(s.Kafka.ThrottleTime.Seconds()) }),
 	counter("skiff_broker_handler_panics_total", "Panics in request handlers. Each is a bug; the log has the stack trace.", func(s Status) int64 { return s.Kafka.Panics }),
+	counter("skiff_broker_fetch_sendfile_bytes_total", "Record bytes sent to consumers with sendfile, without a copy. Compare it with skiff_broker_consumer_bytes_total.",
+		func(s Status) int64 { return s.Kafka.SendfileBytes }),
 	gauge("skiff_broker_fetch_sessions", "Open fetch sessions of consumers.", func(s Status) float64 { return float64(s.Kafka.FetchSessions) }),
 	counter("skiff_broker_fetch_sessions_refused_total", "Fetch requests of consumers whose session did not fit into the memory for sessions. Such a consumer lists all its partitions in every request.",
 		func(s Status) int64 { return s.Kafka.FetchSessionsRefused }),

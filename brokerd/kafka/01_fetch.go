@@ -113,6 +113,9 @@ func (s *Server) readFetch(ctx context.Context, c *call, f fetchCall, resp *kmsg
 		c.conn.fetching.counters = &s.counters.consumerFetches
 	}
 	ask.Buffers, ask.Idle = c.conn.fetchBuffers(!consumer), &c.conn.fetching.idle
+	if consumer && c.conn.takesRegions(resp.Version) {
+		ask.KeepRegion = c.conn.records.keepRegion
+	}
 	if consumer && s.config.FollowerReads && resp.Version >= rackFetchVersion {
 		ask.AnyReplica, ask.Near = true, s.near(rack, c.listener)
 	}
@@ -134,10 +137,13 @@ func (s *Server) readFetch(ctx context.Context, c *call, f fetchCall, resp *kmsg
 	}
 	for i, result := range got.results {
 		s.fillFetched(got.outs[i], result, resp.Version)
-		s.countFetched(result.ID.Topic, ask.ReplicaID, len(got.outs[i].RecordBatches))
+		s.countFetched(result.ID.Topic, ask.ReplicaID, result.Size())
+		if result.Region != nil {
+			c.conn.records.place(result.Region, got.outs[i])
+		}
 	}
 	if consumer {
-		s.countByRack(rack, resp)
+		s.countByRack(rack, c.conn.records.sizeOf(resp))
 	}
 	if ask.AnyReplica && rack != "" {
 		s.returnToLeader(got.positions, got.outs)

@@ -29,7 +29,7 @@ func (c *rackCounters) stats() RackStats {
 }
 
 // countByRack counts the bytes of a consumer's response.
-func (s *Server) countByRack(rack string, resp *kmsg.FetchResponse) {
+func (s *Server) countByRack(rack string, bytes int) {
 	counter := &s.counters.racks.other
 	switch {
 	case rack == "" || s.config.Rack == "":
@@ -37,7 +37,7 @@ func (s *Server) countByRack(rack string, resp *kmsg.FetchResponse) {
 	case rack == s.config.Rack:
 		counter = &s.counters.racks.same
 	}
-	counter.Add(int64(recordBytes(resp)))
+	counter.Add(int64(bytes))
 }
 
 // near returns FetchRequest.Near for a consumer, or nil if this broker is as close as any. A broker of an older release,

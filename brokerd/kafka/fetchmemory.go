@@ -3,6 +3,10 @@ package kafka
 import (
 	"context"
 	"net/netip"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
 const (
@@ -32,7 +36,27 @@ type fetchMemory struct {
 	bufs         [][]byte
 	// spare is the unused end of the last buffer. Small reads from many partitions share one buffer.
 	spare []byte
+
+	// regions are open until Release. They need no memory.
+	regions []*replica.Region
+	// placed has the regions of the response, by the records field that each stands for. placedBytes is their size.
+	placed      map[*[]byte]*replica.Region
+	placedBytes int
 }
+
+// keepRegion is replica.FetchRequest.KeepRegion.
+func (m *fetchMemory) keepRegion(r *replica.Region) { m.regions = append(m.regions, r) }
+
+// place makes a region the records of a response entry.
+func (m *fetchMemory) place(r *replica.Region, out *kmsg.FetchResponseTopicPartition) {
+	if m.placed == nil {
+		m.placed = map[*[]byte]*replica.Region{}
+	}
+	m.placed[&out.RecordBatches], m.placedBytes = r, m.placedBytes+r.Len()
+}
+
+// sizeOf returns the size of the records in the response, with its regions.
+func (m *fetchMemory) sizeOf(resp *kmsg.FetchResponse) int { return recordBytes(resp) + m.placedBytes }
 
 // Get implements replica.Buffers.
 func (m *fetchMemory) Get(least, most int) []byte {
@@ -76,6 +100,9 @@ func (m *fetchMemory) Reserve(ctx context.Context, n int) error {
 func (m *fetchMemory) Release() {
 	for _, buf := range m.bufs {
 		m.pool.put(buf)
+	}
+	for _, r := range m.regions {
+		r.Close()
 	}
 	if m.lease != nil {
 		m.lease.release()

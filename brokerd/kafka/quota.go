@@ -137,7 +137,7 @@ func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 // does. An empty response instead would let consumers with smaller batches starve this one.
 func (c *conn) recordFetched(resp *kmsg.FetchResponse) time.Duration {
 	s, quota := c.server, c.usage.byteRate
-	delay, recorded := s.quotas.reserveWithinBurst(quota, float64(recordBytes(resp)), byteThrottleMax)
+	delay, recorded := s.quotas.reserveWithinBurst(quota, float64(c.records.sizeOf(resp)), byteThrottleMax)
 	if recorded && delay > 0 {
 		s.countThrottle(quota, delay)
 		recorded = c.holdRecords(delay)
@@ -200,7 +200,7 @@ func (s *Server) countThrottle(q fsm.Quota, pause time.Duration) {
 	s.throttleLog.Warn("client throttled", "quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
 }
 
-// recordBytes returns the size of the records in a response.
+// recordBytes returns the size of the records that a response holds in memory.
 func recordBytes(resp *kmsg.FetchResponse) int {
 	n := 0
 	for i := range resp.Topics {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
@@ -17,8 +18,16 @@ import (
 func (c *conn) write(req request, resp kmsg.Response) error {
 	buf := c.server.buffers.get(wire.ResponseSizeHint(resp))
 	defer c.server.buffers.put(buf)
-	parts, size := wire.EncodeResponse(buf, resp, req.header.CorrelationID)
-	if unbudgeted := max(cap(buf), size-c.records.used); unbudgeted > freeResponseBytes {
+	var regions []*replica.Region
+	parts, size := wire.EncodeResponse(buf, resp, req.header.CorrelationID, func(records *[]byte) int {
+		r := c.records.placed[records]
+		if r == nil {
+			return 0
+		}
+		regions = append(regions, r)
+		return r.Len()
+	})
+	if unbudgeted := max(cap(buf), size-c.records.used-c.records.placedBytes); unbudgeted > freeResponseBytes {
 		unsent := &c.server.unsent
 		if req.frame.budget == c.server.lanes.replication {
 			unsent = &c.server.unsentToFollowers
@@ -41,10 +50,18 @@ func (c *conn) write(req request, resp kmsg.Response) error {
 		_, err := parts.WriteTo(c.tls)
 		return writeError(err)
 	}
+	if len(regions) > 0 {
+		return c.writeWithRegions(parts, regions)
+	}
+	return c.writeParts(parts)
+}
+
+// writeParts writes bytes of a response.
+func (c *conn) writeParts(parts net.Buffers) error {
 	for len(parts) > 0 {
 		var piece net.Buffers
 		piece, parts = splitBuffers(parts, paceBytes)
-		if err := c.writePiece(piece); err != nil {
+		if err := c.writePiece(func() error { return c.send(piece) }); err != nil {
 			return writeError(err)
 		}
 	}
@@ -59,14 +76,14 @@ func writeError(err error) error {
 	return fmt.Errorf("%w: write: %w", errGone, err)
 }
 
-// writePiece writes up to paceBytes of a response. If that takes longer than paceWindow while other fetches wait for the
+// writePiece runs a write of up to paceBytes of a response. If that takes longer than paceWindow while other fetches wait for the
 // memory that this response holds, it closes the connection. A slow client that delays no other client is left alone: the
 // Java consumer, for example, may not read its socket while the application processes records.
-func (c *conn) writePiece(piece net.Buffers) error {
+func (c *conn) writePiece(write func() error) error {
 	if c.records.leased > 0 {
 		defer c.closeWhenContended(c.records.budget, paceWindow)()
 	}
-	return c.send(piece)
+	return write()
 }
 
 // closeWhenContended closes the connection if a write takes longer than patience, and another request then has to wait

@@ -27,6 +27,8 @@ type Stats struct {
 	InFlightBytes int64
 	// Traffic is the total over all topics.
 	Traffic Traffic
+	// SendfileBytes counts the record bytes that went to consumers without a copy.
+	SendfileBytes int64
 	// Racks splits Traffic.BytesOut by the consumer's rack.
 	Racks RackStats
 	// Authentication has an entry for each listener with TLS or SASL.
@@ -75,6 +77,7 @@ type counters struct {
 	refused, broken                  atomic.Int64
 	throttled, throttleNanoseconds   atomic.Int64
 	sessions, sessionsRefused        atomic.Int64
+	sendfileBytes                    atomic.Int64
 	traffic                          trafficCounters
 	racks                            rackCounters
 	consumerFetches, followerFetches fetchCounters
@@ -160,6 +163,7 @@ func (s *Server) Stats() Stats {
 		Throttled:          s.counters.throttled.Load(),
 		ThrottleTime:       time.Duration(s.counters.throttleNanoseconds.Load()),
 		Traffic:            s.counters.traffic.sum(),
+		SendfileBytes:      s.counters.sendfileBytes.Load(),
 		Racks:              s.counters.racks.stats(),
 		Authentication:     s.authenticationStats(),
 		Panics:             s.panics.Count(),

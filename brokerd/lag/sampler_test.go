@@ -65,7 +65,7 @@ func (f *fakeLeader) serve(conn net.Conn) bool {
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
-	parts, _ := wire.EncodeResponse(nil, resp, int32(binary.BigEndian.Uint32(frame[4:])))
+	parts, _ := wire.EncodeResponse(nil, resp, int32(binary.BigEndian.Uint32(frame[4:])), nil)
 	_, err := parts.WriteTo(conn)
 	return err == nil
 }

@@ -56,7 +56,7 @@ func (s *ConsumerSession) Fetch(ctx context.Context, req FetchRequest) []FetchRe
 	}
 	var changed []FetchResult
 	for i, e := range s.active {
-		if res := &results[i]; len(res.Records) > 0 || res.refuses() || e.moved(res) {
+		if res := &results[i]; res.Size() > 0 || res.refuses() || e.moved(res) {
 			changed = append(changed, *res)
 		}
 	}

@@ -116,6 +116,7 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first && m.knowsBrokerEpoch(req)}
 	if !caller.isFollower() {
 		caller.committed, caller.anyReplica, caller.near = req.ReadCommitted, req.AnyReplica, req.Near
+		caller.keepRegion = req.KeepRegion
 		caller.silenceMax = silenceMax(m.cfg.LagMax, m.cfg.FetchWaitMax)
 	}
 	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
@@ -129,7 +130,7 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 	}}
 	for _, f := range req.Partitions {
 		res := m.readOne(f, caller, limit)
-		total += len(res.Records)
+		total += res.Size()
 		limit.bytes, limit.atLeastOne = req.MaxBytes-total, total == 0
 		// The size of the list is known only after the read. If it does not fit, it is the last one of the response.
 		if n := len(res.Aborted) * abortedTxnBytes; n > 0 && req.Buffers.Get(n, n) == nil {

@@ -21,6 +21,8 @@ type reader struct {
 	anyReplica bool
 	near       func(broker int32) bool
 	silenceMax time.Duration
+	// keepRegion is FetchRequest.KeepRegion for a consumer, and otherwise nil.
+	keepRegion func(*Region)
 }
 
 func (r reader) isFollower() bool { return r.replicaID != ConsumerReplicaID }
@@ -53,12 +55,17 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 		Offset: f.Offset, MaxBytes: min(f.MaxBytes, limit.bytes), UpTo: upTo, MinOneBatch: limit.atLeastOne, Buffer: limit.buffer,
 		SkipEmpty:   !caller.isFollower(), // a follower's log must not have gaps
 		ListAborted: caller.committed,
+		AllowRegion: caller.keepRegion != nil && !res.compacted,
 	})
 	if err == nil && info.Records != nil {
 		res.Records, res.Aborted, res.next = info.Records, info.Aborted, info.NextOffset
 	}
+	if info.Region != nil {
+		res.Region, res.Aborted = &Region{Region: info.Region, p: p, offset: f.Offset}, info.Aborted
+		caller.keepRegion(res.Region)
+	}
 	if err := p.endRead(err, f.Offset, res.LeaderEpoch); err != nil {
-		res.Err, res.Records, res.Aborted = err, []byte{}, nil
+		res.Err, res.Records, res.Region, res.Aborted = err, []byte{}, nil, nil
 	}
 	return res, proposal
 }
@@ -72,7 +79,7 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult) (proposal *isrProposal, upTo int64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	res.LeaderID, res.LeaderEpoch = p.leaderID, p.leaderEpoch
+	res.LeaderID, res.LeaderEpoch, res.compacted = p.leaderID, p.leaderEpoch, p.settings.Compact
 	if p.follower != nil && caller.anyReplica {
 		upTo, err = p.beginFollowerRead(f, caller, res)
 		return nil, upTo, err

@@ -80,6 +80,9 @@ type FetchRequest struct {
 	Partitions []FetchPartition
 	// Buffers supplies the memory for the records. If it is nil, Fetch allocates.
 	Buffers Buffers
+	// KeepRegion, if not nil, allows FetchResult.Region for a consumer. Fetch passes it every region that it opens, and
+	// Buffers.Release must close them.
+	KeepRegion func(*Region)
 	// Waited, if not nil, is called at the end of a fetch that had to wait, with the time at which the wait began.
 	Waited func(begun time.Time)
 	// Idle, if not nil, grows by the time for which the fetch was blocked until records arrived or MaxWait passed.
@@ -111,6 +114,8 @@ type FetchResult struct {
 	HighWatermark, LastStableOffset, LogStartOffset int64
 	// Records holds whole record batches and is never nil. It is valid until the caller releases FetchRequest.Buffers.
 	Records []byte
+	// Region, if not nil, holds the batches instead of Records.
+	Region *Region
 	// Aborted lists the aborted transactions that overlap Records, sorted by first offset.
 	Aborted []partlog.AbortedTxn
 	// Diverging is set if the caller's log diverges from the leader's. Records is then empty.
@@ -122,12 +127,22 @@ type FetchResult struct {
 	// caughtUp is true if the caller has every record that it may read. A follower must also be in the ISR, and the leader
 	// must have recorded its position.
 	caughtUp bool
+	// compacted is true if the topic is compacted. Its log can have empty batches, which a region cannot leave out.
+	compacted bool
 	// source is the partition that was read, or nil.
 	source *Partition
 	// next is the offset after Records, if there are any.
 	next int64
 	// delay is positive if the pacing of a copy has held back records. A read after that time may return them.
 	delay time.Duration
+}
+
+// Size returns the size of the record batches.
+func (r *FetchResult) Size() int {
+	if r.Region != nil {
+		return r.Region.Len()
+	}
+	return len(r.Records)
 }
 
 // refuses reports whether the caller cannot continue at its position on this broker.

@@ -170,7 +170,7 @@ func (s *session) recordResponse(results []FetchResult) {
 		switch {
 		case res.caughtUp:
 			e.active = false
-		case len(res.Records) > 0:
+		case res.Size() > 0:
 			served = append(served, e)
 		default:
 			waiting = append(waiting, e)

@@ -40,7 +40,9 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 		start := p.log.StartOffset()
 		return truncation{from: end, to: start, high: high}, p.restartAt(start)
 	}
-	if err := p.log.TruncateTo(to); err != nil {
+	if err := p.log.TruncateTo(to); errors.Is(err, partlog.ErrNoSpace) && !errors.Is(err, partlog.ErrStorage) {
+		return truncation{}, fmt.Errorf("%s is not truncated to %d until its disk has more free space: %w", p.name(), to, err)
+	} else if err != nil {
 		return truncation{}, fmt.Errorf("truncate %s to %d: %w: %w", p.name(), to, ErrStorage, err)
 	}
 	p.mu.Lock()

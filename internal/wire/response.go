@@ -21,26 +21,39 @@ var placeholder = []byte(rand.Text())
 // EncodeResponse returns the same bytes as [AppendResponse], in several parts, and their total size. The parts refer to the
 // records of a Fetch response instead of copying them. Everything else is encoded into buf, which must be empty.
 //
+// If absent is not nil, it is called with each records field in turn. A positive result is the size of records that the
+// caller sends itself. They count in size, and their part is nil.
+//
 // kmsg can only encode into one slice. A hand-written encoder would have to track every version of Fetch, so instead kmsg
 // encodes placeholders, and the result is split at each of them.
-func EncodeResponse(buf []byte, resp kmsg.Response, correlationID int32) (parts net.Buffers, size int) {
-	var fields []*[]byte
-	var records [][]byte
+func EncodeResponse(buf []byte, resp kmsg.Response, correlationID int32, absent func(records *[]byte) int) (parts net.Buffers, size int) {
+	type cut struct {
+		field          *[]byte
+		original, part []byte
+		size           int
+	}
+	var cuts []cut
 	for field := range recordFields(resp) {
-		if len(*field) > inlineRecordsMax {
-			fields, records = append(fields, field), append(records, *field)
-			*field = placeholder
+		c := cut{field: field, original: *field}
+		if absent != nil {
+			c.size = absent(field)
+		}
+		if c.size == 0 && len(*field) > inlineRecordsMax {
+			c.part, c.size = *field, len(*field)
+		}
+		if c.size > 0 {
+			cuts, *field = append(cuts, c), placeholder
 		}
 	}
 	encoded := AppendResponse(buf, resp, correlationID)
 	lengthBytes := len(appendLength(nil, len(placeholder), resp.IsFlexible()))
-	parts = make(net.Buffers, 0, 2*len(records)+1)
-	for i, batches := range records {
-		*fields[i] = batches
+	parts = make(net.Buffers, 0, 2*len(cuts)+1)
+	for _, c := range cuts {
+		*c.field = c.original
 		before, after, _ := bytes.Cut(encoded, placeholder)
 		// The real length may need more bytes. They overwrite the start of the placeholder.
-		before = appendLength(before[:len(before)-lengthBytes], len(batches), resp.IsFlexible())
-		parts, size, encoded = append(parts, before, batches), size+len(before)+len(batches), after
+		before = appendLength(before[:len(before)-lengthBytes], c.size, resp.IsFlexible())
+		parts, size, encoded = append(parts, before, c.part), size+len(before)+c.size, after
 	}
 	if len(encoded) > 0 {
 		parts, size = append(parts, encoded), size+len(encoded)

@@ -16,7 +16,7 @@ func TestEncodeResponseDoesNotCopyRecords(t *testing.T) {
 	}
 	resp := &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{topic}}
 	for resp.Version = 4; resp.Version <= resp.MaxVersion(); resp.Version++ {
-		parts, size := EncodeResponse(nil, resp, 7)
+		parts, size := EncodeResponse(nil, resp, 7, nil)
 		if want := AppendResponse(nil, resp, 7); !bytes.Equal(bytes.Join(parts, nil), want) || size != len(want) {
 			t.Errorf("version %d: the parts differ from kmsg's encoding", resp.Version)
 		}
