@@ -21,7 +21,7 @@ const logSuffix = ".log"
 // With a single lock, every append would wait for any running fsync. Here an append needs only writer. With FlushBatch
 // it waits for disk after releasing writer, so concurrent appends share an fsync.
 //
-// Readers take no lock unless they overlap with a truncation; see Log.readConsistent.
+// Readers take no lock unless they overlap with a truncation, or raise a file's mark; see Log.readConsistent and sent.go.
 type Log struct {
 	dir       string
 	opts      Options

@@ -15,6 +15,8 @@ import (
 //	leader-epochs                is removed, and recovery rebuilds it from the batches
 //	indexes, producer snapshot   stay in memory until a later checkpoint
 //	an empty active segment      has no file until its first append
+//
+// The exception is a truncation of bytes that consumers have received; see sent.go.
 
 // noSpace adds ErrNoSpace to err if the disk is full. The failed operation must have left the log unchanged. That is
 // never true for the fsync of a segment, after which the kernel may have dropped records.
