@@ -161,7 +161,7 @@ func (s *Server) fetchWithoutSession(ctx context.Context, c *call, req *kmsg.Fet
 			outs = append(outs, slot.out)
 		}
 	}
-	if len(outs) == 0 {
+	if len(outs) == 0 && ask.ReplicaID == replica.ConsumerReplicaID { // a follower ends its long polls this way
 		return fetched{}
 	}
 	return fetched{results: s.config.Replicas.Fetch(ctx, ask), outs: outs, positions: ask.Partitions}

@@ -146,11 +146,12 @@ func (s *testManager) lead(id fsm.PartitionID) {
 	s.append(id)
 }
 
-func (s *testManager) registerBroker2() {
+func (s *testManager) registerBroker2(listeners ...*metadatav1.Listener) {
 	s.t.Helper()
 	epoch, unfenced := s.img.NextOffset(), false
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
 		BrokerId: 2, BrokerEpoch: epoch, IncarnationId: fsm.UUID{15: 80}.Bytes(), Fenced: true, Directories: [][]byte{fsm.UUID{15: 180}.Bytes()},
+		Listeners: listeners,
 	}}})
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: &metadatav1.BrokerRegistrationChange{
 		BrokerId: 2, BrokerEpoch: epoch, Fenced: &unfenced,
@@ -404,12 +405,13 @@ func TestTooManyOpenFilesFailsOnlyTheRead(t *testing.T) {
 
 func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
 	s := newTestManager(t)
+	s.cfg.BrokerEpoch = func() int64 { return noEpoch } // the fetcher builds no round
 	s.disk.err = syscall.EMFILE
 	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir))
 	s.change(s.replicated(1), &metadatav1.PartitionChange{Leader: new(int32(2))})
 	s.disk.breakBelow("")
 	s.Reopen()
-	if f := s.fetchers.bySource[source{leader: 2}]; f == nil || f.generation == 0 {
+	if f := s.fetchers.bySource[source{leader: 2}]; f == nil || !f.outdated {
 		t.Fatal("the fetcher was not notified of the partition")
 	}
 }

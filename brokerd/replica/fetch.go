@@ -31,7 +31,12 @@ func (heapBuffers) Release()                           {}
 // redirect, if the follower's log diverges or starts below the leader's, or if memory is too short for more records.
 //
 // A follower's fetch also reports its log end offset. It may advance the high watermark and add the follower to the ISR.
+// If it has no partitions, it ends the long polls of that follower's sessions.
 func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
+	if req.ReplicaID != ConsumerReplicaID && len(req.Partitions) == 0 {
+		m.endPolls(req.ReplicaID)
+		return nil
+	}
 	if req.Buffers == nil {
 		req.Buffers = heapBuffers{}
 	}

@@ -45,12 +45,8 @@ const (
 	flushWaitOneDirMax = time.Second
 )
 
-// errInterrupted is returned when a fetch was cancelled because partitions were added. Otherwise the new partitions
-// would wait for the long poll to end, which adds up to 500 ms to a failover.
-var errInterrupted = errors.New("fetch interrupted: the set of partitions to fetch changed")
-
-// fetcher replicates partitions from one leader, like Kafka's ReplicaFetcherThread. It has one goroutine and one
-// connection. It sends one request at a time, because each fetch offset depends on the previous response.
+// fetcher replicates partitions from one leader, like Kafka's ReplicaFetcherThread. It has one connection, which
+// one goroutine owns. It sends one request at a time, because each fetch offset depends on the previous response.
 type fetcher struct {
 	m      *Manager
 	leader int32
@@ -58,8 +54,8 @@ type fetcher struct {
 	lane   lane
 	cancel context.CancelFunc
 
-	// wake signals that partitions were added.
-	wake chan struct{}
+	// wake signals to run, and pollOutdated to endOutdatedPolls, that partitions were added.
+	wake, pollOutdated chan struct{}
 	// status is what the health report says about this fetcher.
 	status fetchStatus
 	// responded is when the leader last responded. The partitions read it; see confirmation.
@@ -70,11 +66,10 @@ type fetcher struct {
 	set map[fsm.PartitionID]*assignment
 	// changed lists the partitions that were added or removed since the last round.
 	changed []fsm.PartitionID
-	// grown is set by add. update clears it and increments generation.
-	grown      bool
-	generation int
-	// interrupt cancels the request in flight. It is nil between requests.
-	interrupt context.CancelCauseFunc
+	// grown is set by add, and outdated by the update that follows. The next round clears both.
+	grown, outdated bool
+	// poll is zero between requests.
+	poll poll
 
 	// The following fields are owned by run.
 	conn    *wire.Conn
@@ -100,7 +95,9 @@ type assignment struct {
 }
 
 func newFetcher(m *Manager, leader int32) *fetcher {
-	return &fetcher{m: m, leader: leader, wake: make(chan struct{}, 1), set: map[fsm.PartitionID]*assignment{}}
+	return &fetcher{
+		m: m, leader: leader, wake: make(chan struct{}, 1), pollOutdated: make(chan struct{}, 1), set: map[fsm.PartitionID]*assignment{},
+	}
 }
 
 func (f *fetcher) add(p *Partition, leaderEpoch int32) {
@@ -125,20 +122,14 @@ func (f *fetcher) holds(a *assignment) bool {
 	return f.set[a.p.id] == a
 }
 
-// update interrupts the fetcher if partitions were added, and returns the number of its partitions.
+// update ends the fetcher's wait if partitions were added, and returns the number of its partitions.
 func (f *fetcher) update() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.grown {
-		f.grown = false
-		f.generation++
-		if f.interrupt != nil {
-			f.interrupt(errInterrupted)
-		}
-		select {
-		case f.wake <- struct{}{}:
-		default:
-		}
+		f.grown, f.outdated = false, true
+		signal(f.wake)
+		signal(f.pollOutdated)
 	}
 	return len(f.set)
 }
@@ -147,6 +138,9 @@ func (f *fetcher) update() int {
 // may not have processed the request.
 func (f *fetcher) run(ctx context.Context) {
 	defer f.disconnect()
+	var ending sync.WaitGroup
+	defer ending.Wait()
+	ending.Go(func() { f.endOutdatedPolls(ctx) })
 	for ctx.Err() == nil {
 		if f.m.cfg.BrokerEpoch() < 0 {
 			sleep.For(ctx, registrationPoll)
@@ -220,8 +214,8 @@ func (f *fetcher) sleep(ctx context.Context, next time.Time) {
 
 // fetchOnce sends one request and applies the response to the logs.
 func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
-	ctx, done := f.interruptible(ctx, r.generation)
-	defer done()
+	ctx, mayWait, end := f.beginPoll(ctx)
+	defer end()
 	f.status.begin(quorumv1.FetchStep_FETCH_STEP_CONNECT, time.Now().Add(f.m.cfg.FetchWaitMax))
 	if err := f.connect(ctx); err != nil {
 		return f.cause(ctx, err)
@@ -234,6 +228,9 @@ func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	if !r.next.IsZero() {
 		wait = min(wait, max(0, time.Until(r.next)))
 	}
+	if !mayWait {
+		wait = 0
+	}
 	err := f.conn.Do(ctx, f.request(r, wait), func(resp kmsg.Response) error {
 		return f.handleResponse(resp.(*kmsg.FetchResponse))
 	})
@@ -241,26 +238,6 @@ func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 		return f.cause(ctx, err)
 	}
 	return nil
-}
-
-// interruptible returns the context for one request. The context is already cancelled if partitions were added after
-// the round was built.
-func (f *fetcher) interruptible(ctx context.Context, generation int) (context.Context, func()) {
-	ctx, cancel := context.WithTimeout(ctx, f.m.cfg.FetchWaitMax+fetchGrace)
-	ctx, interrupt := context.WithCancelCause(ctx)
-	f.mu.Lock()
-	f.interrupt = interrupt
-	if f.generation != generation {
-		interrupt(errInterrupted)
-	}
-	f.mu.Unlock()
-	return ctx, func() {
-		f.mu.Lock()
-		f.interrupt = nil
-		f.mu.Unlock()
-		interrupt(nil)
-		cancel()
-	}
 }
 
 // cause returns errInterrupted if the request was interrupted, and otherwise records and wraps err.
@@ -272,29 +249,28 @@ func (f *fetcher) cause(ctx context.Context, err error) error {
 	return fmt.Errorf("fetch from broker %d: %w", f.leader, err)
 }
 
-// connect dials the leader's inter-broker listener if there is no connection. It looks up the address each time,
-// because a restarted broker may have a new one.
-func (f *fetcher) connect(ctx context.Context) error {
-	if f.conn != nil {
-		return nil
+func (f *fetcher) connect(ctx context.Context) (err error) {
+	if f.conn == nil {
+		f.conn, err = f.dial(ctx)
 	}
+	return err
+}
+
+// dial connects to the leader's inter-broker listener. It looks up the address each time, because a restarted broker may
+// have a new one.
+func (f *fetcher) dial(ctx context.Context) (*wire.Conn, error) {
 	b, ok := f.m.image.Load().Broker(f.leader)
 	if !ok {
-		return fmt.Errorf("broker %d is not registered", f.leader)
+		return nil, fmt.Errorf("broker %d is not registered", f.leader)
 	}
 	l, ok := b.Listener(f.m.cfg.Listener)
 	if !ok {
-		return fmt.Errorf("broker %d has no listener %s", f.leader, f.m.cfg.Listener)
+		return nil, fmt.Errorf("broker %d has no listener %s", f.leader, f.m.cfg.Listener)
 	}
-	conn, err := wire.Dial(ctx, l.Address(), wire.Options{
+	return wire.Dial(ctx, l.Address(), wire.Options{
 		ClientID: fmt.Sprintf("broker-%d-fetcher", f.m.cfg.NodeID), Dial: f.m.cfg.Dial, Timeout: f.m.cfg.FetchWaitMax + fetchGrace,
 		Security: f.m.cfg.Security, BrokerID: f.leader,
 	})
-	if err != nil {
-		return err
-	}
-	f.conn = conn
-	return nil
 }
 
 func (f *fetcher) disconnect() {

@@ -36,8 +36,6 @@ type round struct {
 	leaving []*assignment
 	// next is when the first delayed partition may be fetched again, or zero if no partition is delayed.
 	next time.Time
-	// generation is the value of fetcher.generation when the round was built.
-	generation int
 }
 
 // fetchItem is one partition of a request.
@@ -62,8 +60,8 @@ func (f *fetcher) nextRound(now time.Time) round {
 	if brokerEpoch := f.m.cfg.BrokerEpoch(); s.id == 0 || s.brokerEpoch != brokerEpoch {
 		*s = followerSession{brokerEpoch: brokerEpoch, partitions: map[fsm.PartitionID]fetchItem{}}
 	}
-	candidates, generation := f.candidates(now)
-	r := round{generation: generation, items: make([]fetchItem, 0, len(candidates))}
+	candidates := f.candidates(now)
+	r := round{items: make([]fetchItem, 0, len(candidates))}
 	for id, a := range candidates {
 		old, inSession := s.partitions[id]
 		switch item, ok := f.itemFor(a, now, &r); {
@@ -81,11 +79,12 @@ func (f *fetcher) nextRound(now time.Time) round {
 // candidates returns the partitions whose position may have changed, with a nil assignment for those that were removed.
 // It periodically returns all partitions, because retention and disk failures change a log without involving the fetcher.
 // So it does when a disk fills up or has space again.
-func (f *fetcher) candidates(now time.Time) (_ map[fsm.PartitionID]*assignment, generation int) {
+func (f *fetcher) candidates(now time.Time) map[fsm.PartitionID]*assignment {
 	s := &f.session
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s.recheck, f.changed = append(s.recheck, f.changed...), nil
+	f.grown, f.outdated = false, false
 	if changes := f.m.spaceChanges.Load(); changes != s.spaceChanges || !now.Before(s.nextSweep) {
 		s.nextSweep, s.spaceChanges = now.Add(f.m.cfg.LagMax/sweepsPerLagMax), changes
 		for id := range f.set {
@@ -97,7 +96,7 @@ func (f *fetcher) candidates(now time.Time) (_ map[fsm.PartitionID]*assignment, 
 		candidates[id] = f.set[id]
 	}
 	s.recheck = s.recheck[:0]
-	return candidates, f.generation
+	return candidates
 }
 
 // itemFor returns the position of a partition, or false if it must not be fetched now. A delayed partition lowers r.next.
@@ -126,11 +125,17 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 	return fetchItem{assignment: a, sent: position}, err == nil // an error means that the follower role has ended
 }
 
+// newRequest returns a Fetch request without partitions and without a session.
+func (f *fetcher) newRequest(brokerEpoch int64) *kmsg.FetchRequest {
+	req := kmsg.NewPtrFetchRequest()
+	req.Version, req.SessionEpoch = wire.ReplicaFetchVersion, -1
+	req.ReplicaState.ID, req.ReplicaState.Epoch = f.m.cfg.NodeID, brokerEpoch
+	return req
+}
+
 // request builds the Fetch request for a round.
 func (f *fetcher) request(r round, wait time.Duration) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.Version = wire.ReplicaFetchVersion
-	req.ReplicaState.ID, req.ReplicaState.Epoch = f.m.cfg.NodeID, f.session.brokerEpoch
+	req := f.newRequest(f.session.brokerEpoch)
 	// Round up, or the fetcher would spin during the last millisecond of a partition's delay.
 	req.MaxWaitMillis = int32((wait + time.Millisecond - 1).Milliseconds())
 	req.MinBytes, req.MaxBytes = 1, f.m.fetchers.responseBytesMax()

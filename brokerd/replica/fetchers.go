@@ -50,7 +50,7 @@ func newFetchers(ctx context.Context, m *Manager) *fetchers {
 }
 
 // assign adds a partition to the leader's fetcher, and starts the fetcher if necessary. Call notify after the last
-// assign, so that a large delta interrupts each fetcher only once.
+// assign, so that a large delta ends each long poll only once.
 func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
 	from := source{leader: leader, lane: fs.m.laneOf(p)}
 	fs.mu.Lock()

@@ -2,6 +2,8 @@ package replica
 
 import (
 	"context"
+	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +21,9 @@ type FetchSession struct {
 	// responded is when the last fetch ended, or the session was opened. The next fetch proves that the follower was
 	// still there at that time. Its arrival time proves nothing: it may have waited while this process was paused.
 	responded time.Time
+	// endPoll makes the current fetch return without a wait, or else the next one. The follower's request to end a poll
+	// uses another connection, so it can overtake that poll.
+	endPoll atomic.Bool
 }
 
 // OpenFetchSession starts a session for a follower. The caller must close it. It returns nil if the broker is not
@@ -30,11 +35,22 @@ func (m *Manager) OpenFetchSession(follower int32) *FetchSession {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, ok := img.Broker(follower); !ok || m.sessions[follower] >= sessionsPerFollowerMax {
+	if _, ok := img.Broker(follower); !ok || len(m.sessions[follower]) >= sessionsPerFollowerMax {
 		return nil
 	}
-	m.sessions[follower]++
-	return &FetchSession{session: m.newSession(), follower: follower, responded: time.Now()}
+	s := &FetchSession{session: m.newSession(), follower: follower, responded: time.Now()}
+	m.sessions[follower] = append(m.sessions[follower], s)
+	return s
+}
+
+// endPolls ends the long polls of a follower that has new partitions to fetch.
+func (m *Manager) endPolls(follower int32) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, s := range m.sessions[follower] {
+		s.endPoll.Store(true)
+		s.waiter.signal()
+	}
 }
 
 // Close ends the session. Call it exactly once.
@@ -42,7 +58,8 @@ func (s *FetchSession) Close() {
 	s.forgetAll()
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	if s.m.sessions[s.follower]--; s.m.sessions[s.follower] == 0 {
+	others := slices.DeleteFunc(s.m.sessions[s.follower], func(other *FetchSession) bool { return other == s })
+	if s.m.sessions[s.follower] = others; len(others) == 0 {
 		delete(s.m.sessions, s.follower)
 		s.m.contacts.forget(s.follower)
 	}
@@ -83,6 +100,7 @@ func (s *FetchSession) update(f FetchPartition) {
 // read is one pass of a fetch. A partition that is active although the follower has caught up has new offsets to report.
 func (s *FetchSession) read(req FetchRequest, first bool) readPass {
 	pass := s.readActive(req, first)
+	pass.complete = s.endPoll.Swap(false) || pass.complete
 	for i := range pass.results {
 		pass.complete = pass.complete || pass.results[i].caughtUp && s.servesConsumers.Load()
 	}

@@ -194,8 +194,8 @@ type Manager struct {
 	partitions map[fsm.PartitionID]*Partition
 	// unopened holds the error of each assigned replica that could not be opened.
 	unopened map[fsm.PartitionID]error
-	// sessions counts the open fetch sessions of each follower.
-	sessions map[int32]int
+	// sessions lists the open fetch sessions of each follower.
+	sessions map[int32][]*FetchSession
 	// losses waits for recordLosses. A partition adds at most one while its log is open.
 	losses []loss
 	closed bool
@@ -208,7 +208,7 @@ func Open(cfg Config) (*Manager, error) {
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
 		retainWake: make(chan struct{}, 1), largeTails: make(chan func(context.Context)), copiesOut: newPacer(), copiesIn: newPacer(),
-		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32]int{},
+		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32][]*FetchSession{},
 	}
 	if err := m.openDirectories(); err != nil {
 		return nil, err
