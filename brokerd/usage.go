@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -34,14 +35,15 @@ type usageReporter struct {
 // reportUsage reports until ctx is done. It has its own goroutine, so that it delays no heartbeat.
 func (b *Broker) reportUsage(ctx context.Context) {
 	r := &usageReporter{nodeID: b.cfg.NodeID, send: b.client.ReportUsage}
+	var sizes []replica.ReplicaSize // reused, because it can have megabytes
 	for failing := false; sleep.For(ctx, usageInterval); {
 		// Until the broker has applied its registration, it may not have opened all its replicas.
 		key, ok := b.reports.key()
 		if !ok {
 			continue
 		}
-		dirs, sizes, ok := b.replicas.Usage()
-		if !ok {
+		var dirs []*controllerv1.DirectoryUsage
+		if dirs, sizes, ok = b.replicas.Usage(sizes[:0]); !ok {
 			continue
 		}
 		for _, d := range dirs {
@@ -65,7 +67,7 @@ func fileSystemID(bootID, device string) string {
 }
 
 // report sends the directories and the sizes that changed. If the controller lacks earlier requests, it sends all sizes.
-func (r *usageReporter) report(ctx context.Context, brokerEpoch int64, dirs []*controllerv1.DirectoryUsage, sizes map[fsm.PartitionID]int64) error {
+func (r *usageReporter) report(ctx context.Context, brokerEpoch int64, dirs []*controllerv1.DirectoryUsage, sizes []replica.ReplicaSize) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -87,7 +89,7 @@ func (r *usageReporter) report(ctx context.Context, brokerEpoch int64, dirs []*c
 }
 
 // addChanges puts up to usageReplicasMax changed sizes into req, and records them as sent.
-func (r *usageReporter) addChanges(req *controllerv1.ReportUsageRequest, sizes map[fsm.PartitionID]int64) {
+func (r *usageReporter) addChanges(req *controllerv1.ReportUsageRequest, sizes []replica.ReplicaSize) {
 	if req.Replace = r.sent == nil; req.GetReplace() {
 		r.sent = map[fsm.PartitionID]int64{}
 	}
@@ -105,14 +107,21 @@ func (r *usageReporter) addChanges(req *controllerv1.ReportUsageRequest, sizes m
 		count++
 		return true
 	}
-	for id := range r.sent {
-		if _, held := sizes[id]; !held && add(id, removedReplica) {
-			delete(r.sent, id)
+	for _, s := range sizes {
+		if was, ok := r.sent[s.ID]; (!ok || max(s.Bytes-was, was-s.Bytes) > was/usageShare) && add(s.ID, s.Bytes) {
+			r.sent[s.ID] = s.Bytes
 		}
 	}
-	for id, size := range sizes {
-		if was, ok := r.sent[id]; (!ok || max(size-was, was-size) > was/usageShare) && add(id, size) {
-			r.sent[id] = size
+	if req.GetMore() || len(r.sent) == len(sizes) {
+		return // without More, sent now has all of sizes, so nothing was removed
+	}
+	held := make(map[fsm.PartitionID]bool, len(sizes))
+	for _, s := range sizes {
+		held[s.ID] = true
+	}
+	for id := range r.sent {
+		if !held[id] && add(id, removedReplica) {
+			delete(r.sent, id)
 		}
 	}
 }

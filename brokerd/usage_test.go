@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -43,6 +44,13 @@ func (s *usageSink) send(_ context.Context, req *controllerv1.ReportUsageRequest
 	return &controllerv1.ReportUsageResponse{}, nil
 }
 
+func listOf(sizes map[fsm.PartitionID]int64) (list []replica.ReplicaSize) {
+	for id, size := range sizes {
+		list = append(list, replica.ReplicaSize{ID: id, Bytes: size})
+	}
+	return list
+}
+
 func TestUsageReportsSendOnlyWhatChanged(t *testing.T) {
 	t.Parallel()
 	id := func(n int32) fsm.PartitionID { return fsm.PartitionID{Topic: fsm.UUID{byte(n % 7)}, Partition: n} }
@@ -55,7 +63,7 @@ func TestUsageReportsSendOnlyWhatChanged(t *testing.T) {
 	report := func(step string, want ...int) {
 		t.Helper()
 		sink.requests = nil
-		if err := r.report(t.Context(), 1, nil, sizes); err != nil || !slices.Equal(sink.requests, want) {
+		if err := r.report(t.Context(), 1, nil, listOf(sizes)); err != nil || !slices.Equal(sink.requests, want) {
 			t.Fatalf("%s: requests of %v sizes and error %v, want %v", step, sink.requests, err, want)
 		}
 	}
@@ -73,12 +81,16 @@ func TestUsageReportsSendOnlyWhatChanged(t *testing.T) {
 	delete(sizes, id(3))
 	report("growth, retention and removal", 3)
 	same("growth, retention and removal")
+	sizes[id(3)] = 7
+	delete(sizes, id(5))
+	report("one replica replaces another", 2)
+	same("one replica replaces another")
 	sink.sizes = nil
 	report("failover", 0, 10_000, 10_000, 4_999)
 	same("failover")
 
 	sizes[id(4)], sink.err = 5000, errors.New("lost")
-	if err := r.report(t.Context(), 1, nil, sizes); !errors.Is(err, sink.err) {
+	if err := r.report(t.Context(), 1, nil, listOf(sizes)); !errors.Is(err, sink.err) {
 		t.Fatalf("error %v, want %v", err, sink.err)
 	}
 	sink.err = nil

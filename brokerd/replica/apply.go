@@ -189,7 +189,7 @@ func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 		return nil, err
 	}
 	delete(m.unopened, id)
-	m.partitions[id] = p
+	m.partitions[id], m.listed = p, append(m.listed, p)
 	return p, nil
 }
 

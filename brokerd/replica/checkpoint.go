@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"iter"
 	"maps"
 	"os"
 	"path/filepath"
@@ -31,20 +32,15 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
-// offline. On a full disk the old file stays.
+// offline. On a full disk the old file stays. So it does until the first Apply has opened all logs.
 func (m *Manager) checkpoint() error {
-	highs := map[*directory]map[fsm.PartitionID]int64{}
-	for _, p := range m.openPartitions() {
-		if highs[p.dir] == nil {
-			highs[p.dir] = map[fsm.PartitionID]int64{}
-		}
-		p.mu.Lock()
-		highs[p.dir][p.id] = p.highWatermark()
-		p.mu.Unlock()
+	if m.applied.Load() == nil {
+		return nil
 	}
+	held := m.openPartitions()
 	var failed error
 	for _, d := range m.online() {
-		if err := d.checkpoint(highs[d]); disk.IsFull(err) {
+		if err := d.checkpoint(held); disk.IsFull(err) {
 			d.writeRejected()
 		} else if err != nil {
 			d.fail(err)
@@ -55,30 +51,40 @@ func (m *Manager) checkpoint() error {
 }
 
 // checkpoint replaces the file only if a value changed, so an idle broker does not write to disk.
-func (d *directory) checkpoint(highs map[fsm.PartitionID]int64) error {
-	if maps.Equal(highs, d.written) {
+func (d *directory) checkpoint(held []*Partition) error {
+	d.encoded = appendHighWatermarks(d.encoded[:0], func(yield func(fsm.PartitionID, int64) bool) {
+		for _, p := range held {
+			if p.dir != d {
+				continue
+			}
+			p.mu.Lock()
+			high := p.highWatermark()
+			p.mu.Unlock()
+			if high > 0 && !yield(p.id, high) {
+				return
+			}
+		}
+	})
+	if bytes.Equal(d.encoded, d.written) {
 		return nil
 	}
 	defer d.writes.End(d.writes.Begin())
-	byName := make(map[string]int64, len(highs))
-	for id, high := range highs {
-		byName[stray.PartitionName(id)] = high
-	}
-	if err := disk.WriteFileAtomic(filepath.Join(d.Path, highWatermarksFile), encodeHighWatermarks(byName), 0o600); err != nil {
+	if err := disk.WriteFileAtomic(filepath.Join(d.Path, highWatermarksFile), d.encoded, 0o600); err != nil {
 		return fmt.Errorf("write high watermarks: %w", err)
 	}
-	d.written = highs
+	d.written, d.encoded = d.encoded, d.written
 	return nil
 }
 
-func encodeHighWatermarks(highs map[string]int64) []byte {
-	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\n", highWatermarksMagic)
-	for _, name := range slices.Sorted(maps.Keys(highs)) {
-		fmt.Fprintf(&b, "%s %d\n", name, highs[name])
+// appendHighWatermarks appends a whole file to an empty buffer. It allocates nothing for a line, because a broker encodes
+// all of them every few seconds.
+func appendHighWatermarks(b []byte, highs iter.Seq2[fsm.PartitionID, int64]) []byte {
+	b = append(b, highWatermarksMagic+"\n"...)
+	for id, high := range highs {
+		b = append(stray.AppendPartitionName(b, id), ' ')
+		b = append(strconv.AppendInt(b, high, 10), '\n')
 	}
-	fmt.Fprintf(&b, "crc32c %08x\n", crc32.Checksum(b.Bytes(), castagnoli))
-	return b.Bytes()
+	return fmt.Appendf(b, "crc32c %08x\n", crc32.Checksum(b, castagnoli))
 }
 
 // ShortenedLogs returns the names of the logs that lack records below their checkpointed high watermarks, for example

@@ -137,8 +137,11 @@ func (p *Partition) cleanPolicy(img *fsm.Image) (topicconfig.Settings, partlog.C
 	s, stable := p.settings, p.lastStableOffset()
 	ready := p.failed == nil && !p.uncleanable && (p.leader != nil || p.follower != nil)
 	p.mu.Unlock()
+	if !ready || !s.Compact || s.CompactionLagMin < 0 {
+		return s, partlog.CleanPolicy{}, false
+	}
 	registered, known := img.Partition(p.id)
-	if !ready || !known || !s.Compact || s.CompactionLagMin < 0 {
+	if !known {
 		return s, partlog.CleanPolicy{}, false
 	}
 	limit := cmp.Or(p.plainBytesMax, plainBytesMax)

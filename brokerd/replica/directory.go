@@ -60,8 +60,9 @@ type directory struct {
 	// fs is Config.Log.FS.
 	fs partlog.FS
 
-	// written is the content of the checkpoint file. runMaintenance owns it, and Close after that has returned.
-	written map[fsm.PartitionID]int64
+	// written is the content of the checkpoint file, and encoded the buffer for the next one. runMaintenance owns them, and
+	// Close after that has returned.
+	written, encoded []byte
 	// replicas counts the logs that are open or being opened here. Manager.mu guards it.
 	replicas int
 }

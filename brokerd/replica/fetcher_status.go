@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -179,15 +180,15 @@ func (m *Manager) Lag(id fsm.PartitionID) int64 {
 // records that cannot be read. It never waits for a disk.
 func (m *Manager) FailedReplicas() map[fsm.PartitionID]error {
 	m.mu.RLock()
-	defer m.mu.RUnlock()
-	failed := maps.Clone(m.unopened)
-	for id, p := range m.partitions {
+	failed, closed := maps.Clone(m.unopened), m.closed
+	m.mu.RUnlock()
+	for _, p := range m.openPartitions() {
 		switch err, d := p.failure.Load(), p.damaged(); {
-		case m.closed || p.offline():
+		case closed || p.offline() || err != nil && errors.Is(*err, ErrUnknownPartition): // the last one was removed meanwhile
 		case err != nil:
-			failed[id] = *err
+			failed[p.id] = *err
 		case d != nil:
-			failed[id] = fmt.Errorf("%s is damaged at or after offset %d: %w", p.dir.strays.PartitionDir(id), d.offset, d.err)
+			failed[p.id] = fmt.Errorf("%s is damaged at or after offset %d: %w", p.dir.strays.PartitionDir(p.id), d.offset, d.err)
 		}
 	}
 	return failed

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -192,6 +193,9 @@ type Manager struct {
 	mu sync.RWMutex
 	// mu guards the following.
 	partitions map[fsm.PartitionID]*Partition
+	// listed has the values of partitions in the order in which they were opened. If it is longer, it also has removed
+	// ones. Its elements are never overwritten, so openPartitions can share it.
+	listed []*Partition
 	// unopened holds the error of each assigned replica that could not be opened.
 	unopened map[fsm.PartitionID]error
 	// sessions lists the open fetch sessions of each follower.
@@ -291,15 +295,14 @@ func (m *Manager) stopGoroutines() {
 	}
 }
 
-// openPartitions returns a copy of the partition list, so that callers can iterate without holding mu.
+// openPartitions returns the open partitions, so that callers can iterate without holding mu. They must not change the list.
 func (m *Manager) openPartitions() []*Partition {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	list := make([]*Partition, 0, len(m.partitions))
-	for _, p := range m.partitions {
-		list = append(list, p)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.listed) > len(m.partitions) {
+		m.listed = slices.DeleteFunc(slices.Clone(m.listed), func(p *Partition) bool { return m.partitions[p.id] != p })
 	}
-	return list
+	return slices.Clip(m.listed)
 }
 
 // partition returns an open partition, or the reason why this broker cannot serve it.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -314,19 +315,15 @@ func TestAClosedManagerServesNothing(t *testing.T) {
 
 // FuzzHighWatermarks checks that every decodable checkpoint survives a round trip.
 func FuzzHighWatermarks(f *testing.F) {
-	f.Add(encodeHighWatermarks(map[string]int64{stray.PartitionName(testPartition): 5}))
+	f.Add(appendHighWatermarks(nil, maps.All(map[fsm.PartitionID]int64{testPartition: 5})))
 	f.Add([]byte("skiff-high-watermarks 1\ncrc32c 00000000\n"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		highs, err := decodeHighWatermarks(in)
 		if err != nil {
 			return
 		}
-		names := map[string]int64{}
-		for id, high := range highs {
-			names[stray.PartitionName(id)] = high
-		}
-		again, err := decodeHighWatermarks(encodeHighWatermarks(names))
-		if err != nil || len(again) != len(highs) {
+		again, err := decodeHighWatermarks(appendHighWatermarks(nil, maps.All(highs)))
+		if err != nil || !maps.Equal(again, highs) {
 			t.Fatalf("%v reads back as %v, %v", highs, again, err)
 		}
 	})

@@ -16,15 +16,20 @@ func (r *removals) begin() (end func()) {
 	return func() { r.ended.Add(1) }
 }
 
-// Usage returns the space of the online directories and the size of each replica in them. FileSystem is only the device
-// number. ok is false if a log was removed meanwhile, because a disk that was just relieved would still look full.
-func (m *Manager) Usage() (dirs []*controllerv1.DirectoryUsage, sizes map[fsm.PartitionID]int64, ok bool) {
+// ReplicaSize is the size of a replica's log.
+type ReplicaSize struct {
+	ID    fsm.PartitionID
+	Bytes int64
+}
+
+// Usage returns the space of the online directories, and appends the size of each replica in them to sizes. FileSystem is
+// only the device number. ok is false if a log was removed meanwhile, because a disk that was just relieved would still
+// look full.
+func (m *Manager) Usage(sizes []ReplicaSize) (dirs []*controllerv1.DirectoryUsage, _ []ReplicaSize, ok bool) {
 	ended := m.removals.ended.Load()
-	held := m.openPartitions()
-	sizes = make(map[fsm.PartitionID]int64, len(held))
-	for _, p := range held {
+	for _, p := range m.openPartitions() {
 		if p.dir.err() == nil {
-			sizes[p.id] = p.log.SizeBytes()
+			sizes = append(sizes, ReplicaSize{p.id, p.log.SizeBytes()})
 		}
 	}
 	for _, d := range m.online() {

@@ -2,6 +2,7 @@ package stray
 
 import (
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"strconv"
 	"strings"
@@ -21,7 +22,13 @@ const (
 const uuidChars = 22
 
 // PartitionName is the name of a replica's directory, "<topic id>-<partition>".
-func PartitionName(id fsm.PartitionID) string { return fmt.Sprintf("%s-%d", id.Topic, id.Partition) }
+func PartitionName(id fsm.PartitionID) string { return string(AppendPartitionName(nil, id)) }
+
+// AppendPartitionName appends the result of PartitionName to b.
+func AppendPartitionName(b []byte, id fsm.PartitionID) []byte {
+	b = base64.RawURLEncoding.AppendEncode(b, id.Topic[:]) // as fsm.UUID.String does
+	return strconv.AppendInt(append(b, '-'), int64(id.Partition), 10)
+}
 
 // ParsePartitionName is the reverse of PartitionName.
 func ParsePartitionName(name string) (fsm.PartitionID, error) {

@@ -1,0 +1,86 @@
+package replica
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+// createLarge creates a topic whose partitions this broker leads alone.
+func (s *testManager) createLarge(topic byte, partitions int32) fsm.UUID {
+	id := fsm.UUID{15: topic}
+	list := []*metadatav1.Record{{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: topicName(topic), TopicId: id.Bytes()}}}}
+	for i := range partitions {
+		list = append(list, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
+			TopicId: id.Bytes(), PartitionId: i, Replicas: []int32{1}, Isr: []int32{1}, Leader: 1,
+		}}})
+	}
+	s.write(list...)
+	return id
+}
+
+// The garbage of these tasks would make the collector mark the whole heap again and again. The bubble keeps the manager's
+// own timers from running them meanwhile.
+func TestPeriodicTasksAllocateNothingForAPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 200
+		time.Sleep(time.Until(epochZero)) // the time of the records
+		s := newTestManager(t)
+		topic := s.createLarge(1, partitions)
+		for i := range int32(partitions) {
+			s.append(fsm.PartitionID{Topic: topic, Partition: i})
+		}
+		synctest.Wait()
+		var sizes []ReplicaSize
+		for name, task := range map[string]func(){
+			"checkpoint":      func() { _ = s.checkpoint() },
+			"usage":           func() { _, sizes, _ = s.Usage(sizes[:0]) },
+			"failed replicas": func() { s.FailedReplicas() },
+			"cleaner":         func() { s.dirtiest(nil) },
+		} {
+			if n := testing.AllocsPerRun(20, task); n > partitions/4 {
+				t.Errorf("%s: %.0f allocations for %d partitions", name, n, partitions)
+			}
+		}
+	})
+}
+
+func TestTheListOfPartitionsFollowsTheMapAndNeverChanges(t *testing.T) {
+	s := newTestManager(t)
+	first, second := s.create(1), s.create(2)
+	before := s.openPartitions()
+	s.remove(first)
+	third := s.create(3)
+	if got := s.openPartitions(); len(got) != 2 || got[0].id != second || got[1].id != third {
+		t.Errorf("the list is %v, want %v and %v", got, second, third)
+	}
+	if before[0].id != first || before[1].id != second {
+		t.Error("a list changed while its caller had it")
+	}
+}
+
+func TestTheCheckpointStaysUntilTheLogsAreOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, want := t.TempDir(), map[fsm.PartitionID]int64{testPartition: 5}
+		if err := os.WriteFile(filepath.Join(dir, highWatermarksFile), appendHighWatermarks(nil, maps.All(want)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		m, err := Open(Config{NodeID: 1, Directories: []Directory{{Path: dir}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * DefaultCheckpointInterval)
+		if err := m.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := readHighWatermarks(dir); err != nil || !maps.Equal(got, want) {
+			t.Errorf("the checkpoint has %v, %v; want %v", got, err, want)
+		}
+	})
+}
