@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // Apply updates the local replicas to match a metadata delta. Like Kafka's ReplicaManager.applyDelta, it handles
@@ -39,12 +39,11 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 		}
 	}
 	m.inventory.note(local)
-	for _, c := range local.Deleted {
+	// A removal mostly waits for syncs, and the file system combines concurrent ones.
+	forEachParallel(closersMax, [][]fsm.LocalPartition{local.Deleted}, func(c fsm.LocalPartition) {
 		m.removeReplica(fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}, past, img)
-	}
-	for _, c := range local.Led {
-		m.lead(c, img)
-	}
+	})
+	m.leadAll(local.Led, img)
 	for _, c := range local.Followed {
 		m.follow(c, img)
 	}
@@ -58,12 +57,13 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	m.notifyMisplaced()
 	m.watchConfirmation(img)
 	m.fetchers.notify()
-	m.applyBrokersAndConfigs(d, img)
+	retentionChanged := m.applyConfigs(d, img)
+	m.applyBrokers(d)
 	m.applied.Store(img)
 	if begins {
 		m.purgeSoon() // the disk may be full
 	}
-	if len(d.Configs) > 0 {
+	if begins || retentionChanged {
 		signal(m.retainWake)
 	}
 	m.inventory.noteLeaderless(local.Followed)
@@ -83,11 +83,26 @@ func newEpochs(list []fsm.LocalPartition) int {
 
 // registration combines a partition's metadata with its topic's configs.
 func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registration {
-	return registration{Partition: *c.New, settings: topicconfig.Of(img, m.cfg.Static, c.Name), self: m.cfg.NodeID, belowLevel3: img.Level() < fsm.Level3}
+	return registration{Partition: *c.New, settings: m.settingsOf(img, c.Name), self: m.cfg.NodeID, belowLevel3: img.Level() < fsm.Level3}
+}
+
+// leaderLinesMax is the number of new leaders of one delta that get a log line each. Thousands of lines would slow down a
+// failover, and bury its cause.
+const leaderLinesMax = 100
+
+func (m *Manager) leadAll(list []fsm.LocalPartition, img *fsm.Image) {
+	level, n := hclog.Info, newEpochs(list)
+	if n > leaderLinesMax {
+		level = hclog.Debug
+		defer m.logger.Info("became leader", "partitions", n, "metadata_offset", img.AppliedOffset())
+	}
+	for _, c := range list {
+		m.lead(c, img, level)
+	}
 }
 
 // lead opens the replica if necessary and makes it the leader. A failure affects only this partition.
-func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
+func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) {
 	p, err := m.getOrOpen(c)
 	if err != nil {
 		m.recordOpenFailure(c, err)
@@ -104,7 +119,7 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 	}
 	m.noteLoss(p, passedOver(c, img))
 	if c.NewLeaderEpoch {
-		m.logger.Info("became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
+		m.logger.Log(level, "became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
 	}
 }
 
@@ -145,30 +160,15 @@ func (m *Manager) logRoleError(p *Partition, what string, err error) {
 	}
 }
 
-// applyBrokersAndConfigs reloads changed topic configs. If brokers changed, it also rechecks the high watermarks,
-// because a leader stops waiting for a fenced follower outside the ISR.
-func (m *Manager) applyBrokersAndConfigs(d *fsm.Delta, img *fsm.Image) {
-	changed := reconfiguredTopics(d, m.cfg.NodeID)
-	if changed == nil && len(d.Brokers) == 0 {
+// applyBrokers rechecks the high watermarks if brokers changed, because a leader stops waiting for a fenced follower outside
+// the ISR.
+func (m *Manager) applyBrokers(d *fsm.Delta) {
+	if len(d.Brokers) == 0 {
 		return
 	}
 	for _, p := range m.openPartitions() {
-		if changed != nil && changed(p.topic) {
-			p.configure(topicconfig.Of(img, m.cfg.Static, p.topic))
-		} else if len(d.Brokers) > 0 {
-			p.recheckHighWatermark()
-		}
+		p.recheckHighWatermark()
 	}
-}
-
-// reconfiguredTopics returns a predicate for the topics whose configs may have changed, or nil if no config changed.
-// Broker configs are the defaults for all topics.
-func reconfiguredTopics(d *fsm.Delta, self int32) func(topic string) bool {
-	if len(d.Configs) == 0 {
-		return nil
-	}
-	all := slices.Contains(d.Configs, fsm.BrokerResource("")) || slices.Contains(d.Configs, fsm.BrokerResource(strconv.Itoa(int(self))))
-	return func(topic string) bool { return all || slices.Contains(d.Configs, fsm.TopicResource(topic)) }
 }
 
 // getOrOpen returns a partition and opens its log if necessary. It stores a failure, so that requests can return it.
@@ -227,7 +227,7 @@ func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
 func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
 	dir := d.strays.PartitionDir(id)
 	opts := m.logOptions(id)
-	s := topicconfig.Of(m.image.Load(), m.cfg.Static, topic)
+	s := m.settingsOf(m.image.Load(), topic)
 	opts.SegmentBytes, opts.SegmentAge = d.segmentBytes(s.SegmentBytes), segmentAge(s)
 	log, err := partlog.Open(dir, opts)
 	if err != nil {

@@ -84,3 +84,37 @@ func TestTheCheckpointStaysUntilTheLogsAreOpen(t *testing.T) {
 		}
 	})
 }
+
+func TestEachTopicOfADeltaGetsItsOwnSettings(t *testing.T) {
+	s := newTestManager(t)
+	config := func(r fsm.ConfigResource, key, value string) *metadatav1.Record {
+		return &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{ResourceType: r.Type, ResourceName: r.Name, Key: key, Value: &value}}}
+	}
+	want := func(step string, limits ...int32) {
+		t.Helper()
+		for _, p := range s.openPartitions() {
+			if got, want := p.settings.MaxMessageBytes, limits[p.id.Topic[15]-1]; got != want {
+				t.Errorf("%s: %s has max.message.bytes %d, want %d", step, p.name(), got, want)
+			}
+		}
+	}
+	for topic := range byte(4) {
+		s.createLarge(topic+1, 2)
+	}
+	s.write(config(fsm.BrokerResource(""), "message.max.bytes", "1000"))
+	want("a new default", 1000, 1000, 1000, 1000)
+	s.write(config(fsm.TopicResource(topicName(2)), "max.message.bytes", "2000"), config(fsm.TopicResource(topicName(3)), "max.message.bytes", "3000"))
+	want("two topics", 1000, 2000, 3000, 1000)
+	s.restart()
+	want("after a restart", 1000, 2000, 3000, 1000)
+}
+
+func TestAllReplicasOfADeletedTopicBecomeStrays(t *testing.T) {
+	s := newTestManager(t)
+	topic := s.createLarge(1, 2*closersMax)
+	s.append(fsm.PartitionID{Topic: topic, Partition: 7})
+	s.remove(fsm.PartitionID{Topic: topic})
+	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 2*closersMax || len(s.openPartitions()) != 0 {
+		t.Fatalf("partitions %v, stray %v", in, away)
+	}
+}

@@ -168,6 +168,8 @@ type Manager struct {
 	retainWake chan struct{}
 	// spaceChanges is space.changes of all directories.
 	spaceChanges atomic.Int64
+	// lastSettings is the latest result of settingsOf.
+	lastSettings atomic.Pointer[topicSettings]
 	// givenUp is the result of GivenUp. runMaintenance replaces it.
 	givenUp atomic.Pointer[[]stray.Tail]
 

@@ -82,7 +82,7 @@ func (m *Manager) reopen(id fsm.PartitionID, img *fsm.Image) {
 	}
 	c := fsm.LocalPartition{Topic: id.Topic, Name: topic.Name(), Partition: id.Partition, Old: &p, New: &p, NewLeaderEpoch: true}
 	if p.Leader == m.cfg.NodeID {
-		m.lead(c, img)
+		m.leadAll([]fsm.LocalPartition{c}, img)
 	} else {
 		m.follow(c, img)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // startLineage prepares for the first delta after startup or after a restore. It stops all roles and keeps all logs. It
@@ -23,7 +22,7 @@ func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
 	for _, p := range m.openPartitions() {
 		m.fetchers.release(p.id)
 		p.resetEpochs()
-		p.configure(topicconfig.Of(img, m.cfg.Static, p.topic))
+		p.configure(m.settingsOf(img, p.topic))
 	}
 	return past
 }
