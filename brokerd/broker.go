@@ -88,6 +88,8 @@ type Broker struct {
 	serving  bool
 	lineage  fsm.LineageID
 	past     *fsm.Image
+	// lagging is the last partition that watchInSync has found out of sync.
+	lagging fsm.PartitionID
 	// claimEpoch is the controller epoch of the last claim seen.
 	claimEpoch int64
 	// storedLevel is the highest level that was passed to storeLevel.
