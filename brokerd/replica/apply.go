@@ -1,16 +1,13 @@
 package replica
 
 import (
-	"cmp"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
-	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -234,11 +231,8 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
 	}
 	p := newPartition(id, topic, log, m.checkpointed[id])
-	p.newView, p.directoryOnline, p.dir = m.newView, m.directoryOnline, d
-	p.isolated, p.transacting = m.isolated, &m.transacting
-	p.plainBytesMax, p.requestFlush = m.cfg.PlainBytesMax, d.committer.add
+	p.host, p.dir = d.host, d
 	p.settings, p.retained = s, limitsOf(s)
-	p.tails = tailStore{fs: cmp.Or[partlog.FS](opts.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails}
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}

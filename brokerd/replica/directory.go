@@ -58,7 +58,8 @@ type directory struct {
 	// writes tracks the writes and syncs that have not returned.
 	writes disk.Pending
 	// fs is Config.Log.FS.
-	fs partlog.FS
+	fs   partlog.FS
+	host *host
 
 	// written is the content of the checkpoint file, and encoded the buffer for the next one. runMaintenance owns them, and
 	// Close after that has returned.
@@ -108,7 +109,7 @@ func (m *Manager) openDirectories() error {
 	m.broken = broken
 	for _, c := range m.cfg.Directories {
 		d := &directory{Directory: c, broken: broken, logger: m.logger, diskSpace: m.cfg.Space, fs: m.cfg.Log.FS}
-		d.space.changes = &m.spaceChanges
+		d.host, d.space.changes = m.newHost(d), &m.spaceChanges
 		d.committer.counters, d.committer.flushers = &m.counters, make(chan struct{}, flushersMax)
 		m.dirs = append(m.dirs, d)
 		if c.Failed != nil {

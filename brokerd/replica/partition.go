@@ -34,19 +34,7 @@ type Partition struct {
 	log   *partlog.Log
 	// dir is the log's directory. It is nil under a PartitionDriver.
 	dir *directory
-	// newView supplies the time and the metadata for the leader's decisions.
-	newView func(topicconfig.Settings) view
-	// directoryOnline reports whether another broker's log directory is online. If it is nil, all are.
-	directoryOnline func(broker int32, directory fsm.UUID) bool
-	// isolated is Manager.isolated. If it is nil, the leader never is.
-	isolated func(*Partition) bool
-	// requestFlush asks the directory's committer to call flush. It does not block.
-	requestFlush func(*Partition)
-	// plainBytesMax is Config.PlainBytesMax.
-	plainBytesMax int
-	tails         tailStore
-	// transacting is Manager.transacting. It is nil under a PartitionDriver.
-	transacting *sync.Map
+	*host
 
 	// roleLock serializes role changes, a follower's writes and DeleteRecords. Receive from it to lock, and send to
 	// unlock. Unlike mu, it may be held during an fsync, and it is acquired before mu. The leader's appends need only
@@ -92,7 +80,7 @@ type Partition struct {
 func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64) *Partition {
 	p := &Partition{
 		id: id, topic: topic, log: log, high: min(max(high, log.StartOffset()), log.EndOffset()), roleLock: make(chan struct{}, 1),
-		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, requestFlush: func(*Partition) {},
+		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, host: &host{requestFlush: func(*Partition) {}},
 	}
 	if high > log.EndOffset() {
 		p.lostTo = high

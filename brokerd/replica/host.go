@@ -1,0 +1,38 @@
+package replica
+
+import (
+	"cmp"
+	"path/filepath"
+	"sync"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+)
+
+// host is what a Partition needs from its broker. The partitions of a directory share one, which never changes.
+type host struct {
+	// newView supplies the time and the metadata for the leader's decisions.
+	newView func(topicconfig.Settings) view
+	// directoryOnline reports whether another broker's log directory is online. If it is nil, all are.
+	directoryOnline func(broker int32, directory fsm.UUID) bool
+	// isolated is Manager.isolated. If it is nil, the leader never is.
+	isolated func(*Partition) bool
+	// requestFlush asks the directory's committer to call flush. It does not block.
+	requestFlush func(*Partition)
+	// plainBytesMax is Config.PlainBytesMax.
+	plainBytesMax int
+	tails         tailStore
+	// transacting is Manager.transacting. It is nil under a PartitionDriver.
+	transacting *sync.Map
+}
+
+// newHost returns what the partitions in d share.
+func (m *Manager) newHost(d *directory) *host {
+	return &host{
+		newView: m.newView, directoryOnline: m.directoryOnline, isolated: m.isolated, requestFlush: d.committer.add,
+		plainBytesMax: m.cfg.PlainBytesMax, transacting: &m.transacting,
+		tails: tailStore{fs: cmp.Or[partlog.FS](m.cfg.Log.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},
+	}
+}
