@@ -97,6 +97,7 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 	if err := p.checkLeader(o.LeaderEpoch); err != nil {
 		return err
 	}
+	p.recordIdleFetches()
 	if err := p.checkSpace(o.Urgent, v); err != nil {
 		return fmt.Errorf("append to %s: %w", p.name(), err)
 	}

@@ -16,7 +16,7 @@ import (
 // consumer back and forth.
 
 // silenceMax returns how long a follower may be without contact with its leader and still get consumers. An idle
-// partition is fetched at every sweep of its session, so the limit must be above that interval plus one wait.
+// follower fetches once in each wait, so the limit must be above that.
 func silenceMax(lagMax, fetchWaitMax time.Duration) time.Duration { return fetchWaitMax + lagMax/4 }
 
 // confirmation is the leader's latest response that found the follower's log to be a prefix of its own. The zero value
@@ -52,6 +52,7 @@ func (l *leader) closestFollower(f FetchPartition, caller reader, v view) *int32
 // see recallsConsumers in package controller. mu must be held, and this broker must be the leader.
 func (p *Partition) maybeRedirect(f FetchPartition, caller reader, res *FetchResult) bool {
 	if caller.near != nil && !fsm.IsInternalTopic(p.topic) {
+		p.recordIdleFetches()
 		res.Redirect = p.leader.closestFollower(f, caller, p.view())
 	}
 	return res.Redirect != nil

@@ -10,11 +10,17 @@ import (
 //
 // As in Kafka, a partition with an error stays in the session, and every response repeats the error. A consumer does not
 // send an unchanged position again.
-type ConsumerSession struct{ session }
+type ConsumerSession struct {
+	session
+	nextSweep time.Time
+}
+
+// sweepsPerLagMax is the number of sweeps per replica.lag.time.max.ms.
+const sweepsPerLagMax = 10
 
 // OpenConsumerSession starts a session. The caller limits its size, and must close it.
 func (m *Manager) OpenConsumerSession() *ConsumerSession {
-	s := &ConsumerSession{m.newSession()}
+	s := &ConsumerSession{session: m.newSession()}
 	s.consumer = true
 	return s
 }
@@ -34,6 +40,18 @@ func (s *ConsumerSession) Update(positions []FetchPartition) {
 func (s *ConsumerSession) Resend() {
 	for _, e := range s.entries {
 		e.sentHigh = unsent
+		s.activate(e)
+	}
+}
+
+// maybeSweep periodically activates every partition, for the results that depend on time. For example, a follower that has
+// lost contact with its leader sends its consumers back.
+func (s *ConsumerSession) maybeSweep(now time.Time) {
+	if now.Before(s.nextSweep) {
+		return
+	}
+	s.nextSweep = now.Add(s.m.cfg.LagMax / sweepsPerLagMax)
+	for _, e := range s.entries {
 		s.activate(e)
 	}
 }

@@ -29,7 +29,7 @@
 //
 // Manager.mu guards the map of partitions. Partition.mu guards the role, the high watermark and the waiters, and is held
 // during the leader's append. The two never nest, and neither is held during an fsync or a network call. The log's own
-// lock, committer.mu and session.mu are acquired after Partition.mu.
+// lock, committer.mu, fetchers.mu and session.mu are acquired after Partition.mu.
 //
 // # Invariants
 //

@@ -64,8 +64,8 @@ type fetcher struct {
 	mu sync.Mutex
 	// mu guards the following.
 	set map[fsm.PartitionID]*assignment
-	// changed lists the partitions that were added or removed since the last round.
-	changed []fsm.PartitionID
+	// changed has the partitions that were added, removed or passed to fetchers.recheck since the last round.
+	changed map[fsm.PartitionID]struct{}
 	// grown is set by add, and outdated by the update that follows. The next round clears both.
 	grown, outdated bool
 	// poll is zero between requests.
@@ -104,7 +104,7 @@ func (f *fetcher) add(p *Partition, leaderEpoch int32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.set[p.id] = &assignment{p: p, leaderEpoch: leaderEpoch}
-	f.changed = append(f.changed, p.id)
+	f.markChanged(p.id)
 	f.grown = true
 }
 
@@ -112,7 +112,15 @@ func (f *fetcher) remove(id fsm.PartitionID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.set, id)
-	f.changed = append(f.changed, id)
+	f.markChanged(id)
+}
+
+// markChanged adds id to changed. mu must be held.
+func (f *fetcher) markChanged(id fsm.PartitionID) {
+	if f.changed == nil {
+		f.changed = map[fsm.PartitionID]struct{}{}
+	}
+	f.changed[id] = struct{}{}
 }
 
 // holds reports whether a is still one of the fetcher's partitions.

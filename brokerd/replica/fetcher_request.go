@@ -2,6 +2,8 @@ package replica
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,9 +22,8 @@ type followerSession struct {
 	// partitions holds the position that was last sent for each partition in the session.
 	partitions map[fsm.PartitionID]fetchItem
 	// recheck lists the partitions whose position may have changed: those in the last response and those that are delayed.
-	recheck   []fsm.PartitionID
-	nextSweep time.Time
-	// spaceChanges is Manager.spaceChanges at the last sweep.
+	recheck []fsm.PartitionID
+	// spaceChanges is Manager.spaceChanges at the last round.
 	spaceChanges int64
 }
 
@@ -60,7 +61,7 @@ func (f *fetcher) nextRound(now time.Time) round {
 	if brokerEpoch := f.m.cfg.BrokerEpoch(); s.id == 0 || s.brokerEpoch != brokerEpoch {
 		*s = followerSession{brokerEpoch: brokerEpoch, partitions: map[fsm.PartitionID]fetchItem{}}
 	}
-	candidates := f.candidates(now)
+	candidates := f.candidates()
 	r := round{items: make([]fetchItem, 0, len(candidates))}
 	for id, a := range candidates {
 		old, inSession := s.partitions[id]
@@ -77,16 +78,15 @@ func (f *fetcher) nextRound(now time.Time) round {
 }
 
 // candidates returns the partitions whose position may have changed, with a nil assignment for those that were removed.
-// It periodically returns all partitions, because retention and disk failures change a log without involving the fetcher.
-// So it does when a disk fills up or has space again.
-func (f *fetcher) candidates(now time.Time) map[fsm.PartitionID]*assignment {
+// It returns all partitions for a new session, and when a disk fills up or has space again.
+func (f *fetcher) candidates() map[fsm.PartitionID]*assignment {
 	s := &f.session
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s.recheck, f.changed = append(s.recheck, f.changed...), nil
+	s.recheck, f.changed = slices.AppendSeq(s.recheck, maps.Keys(f.changed)), nil
 	f.grown, f.outdated = false, false
-	if changes := f.m.spaceChanges.Load(); changes != s.spaceChanges || !now.Before(s.nextSweep) {
-		s.nextSweep, s.spaceChanges = now.Add(f.m.cfg.LagMax/sweepsPerLagMax), changes
+	if changes := f.m.spaceChanges.Load(); changes != s.spaceChanges || s.id == 0 {
+		s.spaceChanges = changes
 		for id := range f.set {
 			s.recheck = append(s.recheck, id)
 		}

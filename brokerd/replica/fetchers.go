@@ -107,6 +107,17 @@ func (fs *fetchers) remove(id fsm.PartitionID) {
 	}
 }
 
+// recheck makes the partition's fetcher check it before its next request.
+func (fs *fetchers) recheck(id fsm.PartitionID) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if f, ok := fs.byPartition[id]; ok {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.markChanged(id)
+	}
+}
+
 // notify wakes the fetchers that have new partitions, and stops those that have none left.
 func (fs *fetchers) notify() {
 	fs.mu.Lock()

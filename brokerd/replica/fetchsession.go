@@ -77,7 +77,9 @@ func (s *FetchSession) Fetch(ctx context.Context, req FetchRequest) []FetchResul
 	b, registered := s.m.image.Load().Broker(s.follower)
 	s.servesConsumers.Store(registered && b.ServesAsFollower())
 	s.m.contacts.heard(s.follower, s.responded)
-	s.maybeSweep(time.Now())
+	if s.m.knowsBrokerEpoch(req) {
+		s.lastFetch.Store(&sessionFetch{follower: s.follower, at: time.Now()})
+	}
 	results := s.read(req, true).repeat(ctx, req, s.waiter, func() readPass { return s.read(req, false) })
 	s.recordResponse(results)
 	for i := range results {
@@ -87,6 +89,26 @@ func (s *FetchSession) Fetch(ctx context.Context, req FetchRequest) []FetchResul
 	}
 	s.responded = time.Now()
 	return results
+}
+
+// sessionFetch is the arrival of a follower's fetch.
+type sessionFetch struct {
+	follower int32
+	at       time.Time
+}
+
+// recordIdleFetches records the latest fetch of each session that has the partition. A fetch does not visit an inactive
+// partition, so this must run before the leader uses the time of a fetch, appends, or loses a session. Otherwise the first
+// record after an idle hour would make a follower appear to be an hour behind (ADR 0143). mu must be held.
+func (p *Partition) recordIdleFetches() {
+	if p.leader == nil {
+		return
+	}
+	for _, e := range p.waiters.sessions {
+		if f := e.session.lastFetch.Load(); f != nil {
+			p.leader.recordIdleFetch(f.follower, f.at)
+		}
+	}
 }
 
 // update adds a partition to the session or changes its position.

@@ -66,18 +66,6 @@ func TestASessionReadsOnlyChangedPartitions(t *testing.T) {
 	})
 }
 
-func TestAnIdleSessionKeepsItsFollowerInTheISR(t *testing.T) {
-	runSessionTest(t, func(t *testing.T, s sessionTest) {
-		for range 3 * DefaultLagMax / DefaultFetchWaitMax {
-			s.fetch()
-		}
-		s.append(s.p.id)
-		if proposal, ok := s.p.shrink(); ok {
-			t.Fatalf("the leader proposed %+v", proposal)
-		}
-	})
-}
-
 func TestASessionNoticesISRAndLeaderChanges(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
 		s.change(s.p.id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})

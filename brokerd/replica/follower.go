@@ -40,6 +40,14 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	return f, nil
 }
 
+// recheckPosition reports a change that no fetch has caused. Call it whenever the result of position or Manager.laneOf may
+// have changed, because a fetcher never visits an idle partition by itself. mu must be held.
+func (p *Partition) recheckPosition() {
+	if p.follower != nil && p.positionChanged != nil {
+		p.positionChanged(p.id)
+	}
+}
+
 // lastRecordEpoch returns the leader epoch of the last record, or noEpoch if the log is empty.
 //
 // This may differ from the latest epoch in the log's history. For example, a broker leads in epoch 5 but appends

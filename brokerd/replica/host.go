@@ -21,6 +21,9 @@ type host struct {
 	isolated func(*Partition) bool
 	// requestFlush asks the directory's committer to call flush. It does not block.
 	requestFlush func(*Partition)
+	// positionChanged asks a follower's fetcher to check the partition before its next request. It does not block. It is nil
+	// under a PartitionDriver.
+	positionChanged func(fsm.PartitionID)
 	// plainBytesMax is Config.PlainBytesMax.
 	plainBytesMax int
 	tails         tailStore
@@ -32,7 +35,8 @@ type host struct {
 func (m *Manager) newHost(d *directory) *host {
 	return &host{
 		newView: m.newView, directoryOnline: m.directoryOnline, isolated: m.isolated, requestFlush: d.committer.add,
-		plainBytesMax: m.cfg.PlainBytesMax, transacting: &m.transacting,
+		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
+		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting,
 		tails: tailStore{fs: cmp.Or[partlog.FS](m.cfg.Log.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},
 	}
 }

@@ -285,6 +285,7 @@ func (p *Partition) fail(err error) {
 	if errors.Is(err, ErrStorage) {
 		p.dir.fail(err)
 	}
+	p.recheckPosition()
 	p.stopRole()
 	p.failed = err
 	p.failure.Store(&err)
@@ -391,17 +392,20 @@ func (p *Partition) setSettings(s topicconfig.Settings) {
 		p.flushing.stopTimer()
 	}
 	p.settings = s
+	p.recheckPosition()
 	p.scheduleFlush()
 	p.waiters.wake(logFlushed)
 }
 
-// shrink returns a proposal that removes lagging followers from the ISR, if there are any.
+// shrink returns a proposal that removes lagging followers from the ISR, if there are any. It also ends the high watermark's
+// wait for a lagging follower outside the ISR, because the other followers may be idle.
 func (p *Partition) shrink() (isrProposal, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leader == nil {
 		return isrProposal{}, false
 	}
+	p.advance()
 	return p.leader.maybeShrink(p.view())
 }
 

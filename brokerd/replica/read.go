@@ -116,7 +116,7 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 		}
 		p.describe(res)
 	}
-	res.caughtUp = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(caller.replicaID, end)
+	res.caughtUp = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(caller.replicaID, caller.replicaEpoch, end)
 	return proposal, end, nil
 }
 
@@ -216,6 +216,7 @@ func (p *Partition) readFailed(offset int64, err error) error {
 	switch {
 	case errors.Is(err, partlog.ErrCorruptBatch):
 		p.damage.Store(&damage{offset, err})
+		p.recheckPosition()
 	case !errors.Is(err, partlog.ErrClosed) && !outOfFiles(err):
 		p.dir.fail(err)
 	}

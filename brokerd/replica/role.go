@@ -167,10 +167,18 @@ func (l *leader) recordFetch(f followerFetch, v view) error {
 	return nil
 }
 
-// inISRAt reports whether a follower is in the committed ISR and last fetched at offset.
-func (l *leader) inISRAt(id int32, offset int64) bool {
+// recordIdleFetch records a fetch that did not name the partition, because the follower's position was unchanged. It counts
+// only if the follower has all records.
+func (l *leader) recordIdleFetch(id int32, at time.Time) {
+	if p, ok := l.followers[id]; ok && p.end == l.end && at.After(p.fetched) {
+		p.caughtUp, p.fetched, p.leaderEnd = later(p.caughtUp, at), at, l.end
+	}
+}
+
+// inISRAt reports whether a follower is in the committed ISR and last fetched with that broker epoch at offset.
+func (l *leader) inISRAt(id int32, brokerEpoch, offset int64) bool {
 	p, ok := l.followers[id]
-	return ok && p.end == offset && l.isr.has(id)
+	return ok && p.end == offset && p.brokerEpoch == brokerEpoch && l.isr.has(id)
 }
 
 // startOf returns the log start offset that a follower last reported, or -1.

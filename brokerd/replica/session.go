@@ -4,13 +4,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 )
-
-// sweepsPerLagMax is the number of sweeps per replica.lag.time.max.ms. A sweep checks every partition of a session.
-const sweepsPerLagMax = 10
 
 // unsent is sessionEntry.sentHigh while the client needs the partition's offsets, even if they do not change.
 const unsent int64 = -1
@@ -21,7 +17,7 @@ const unsent int64 = -1
 // Kafka's sessions shorten the messages, but its broker still reads every partition for every request. Here a partition
 // notifies the session when it changes, and a fetch reads only the active partitions (ADR 0050):
 //
-//	            new position, change of the partition, sweep
+//	            new position, change of the partition
 //	inactive  ----------------------------------------------->  active
 //	          <-----------------------------------------------
 //	            nothing left to send
@@ -37,7 +33,8 @@ type session struct {
 	active []*sessionEntry
 	// positions is a scratch buffer for readActive.
 	positions []FetchPartition
-	nextSweep time.Time
+	// lastFetch is nil for a consumer, and before a follower's first fetch.
+	lastFetch atomic.Pointer[sessionFetch]
 	// servesConsumers is true if consumers may read from the follower. They wait for its high watermark, so a new one ends
 	// a waiting fetch.
 	servesConsumers atomic.Bool
@@ -93,21 +90,6 @@ func (s *session) setPosition(f FetchPartition) {
 		e.watch(p)
 	}
 	s.activate(e)
-}
-
-// maybeSweep periodically activates every partition, for the results that depend on time.
-//
-// The leader records that a follower is still caught up. Without that, the first record after an idle hour would make the
-// follower appear to be an hour behind, and the leader could remove it from the ISR. And a follower that has lost contact
-// with its leader sends its consumers back.
-func (s *session) maybeSweep(now time.Time) {
-	if now.Before(s.nextSweep) {
-		return
-	}
-	s.nextSweep = now.Add(s.m.cfg.LagMax / sweepsPerLagMax)
-	for _, e := range s.entries {
-		s.activate(e)
-	}
 }
 
 func (s *session) activate(e *sessionEntry) {
@@ -195,6 +177,7 @@ func (e *sessionEntry) watch(p *Partition) {
 	e.watched = p
 	if old != nil {
 		old.mu.Lock()
+		old.recordIdleFetches()
 		old.waiters.unsubscribe(e)
 		old.mu.Unlock()
 	}

@@ -133,6 +133,7 @@ func (p *Partition) lastStableOffset() int64 { return p.log.LastStableOffset(p.h
 // logStartAdvanced wakes the requests that depend on the log start offset. A fetch response carries it to the followers,
 // and it can raise the last stable offset. mu must be held.
 func (p *Partition) logStartAdvanced() {
+	p.recheckPosition()
 	p.waiters.wake(logChanged)
 	p.waiters.wake(highWatermarkMoved)
 }
