@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -72,6 +74,7 @@ func (c *cluster) fill() {
 		c.topics = append(c.topics, names...)
 	}
 	c.AwaitAgreement(patience)
+	c.awaitCalm()
 	c.record(createCPU, milliseconds(c.cpu()-before)/float64(len(c.topics)*topicPartitions))
 	p := c.newProducer(c.brokers)
 	defer p.close()
@@ -80,6 +83,7 @@ func (c *cluster) fill() {
 			c.check(p.produce(partitionsOf(topic, topicPartitions), smallBatch))
 		}
 	}
+	c.awaitCalm()
 }
 
 func (c *cluster) create(partitions int32, names ...string) error {
@@ -153,18 +157,35 @@ func (c *cluster) start(name string) (took time.Duration, read int64) {
 }
 
 // restoreLeaders gives a restarted broker its share of the leaders again.
-func (c *cluster) restoreLeaders(name string) {
-	harness.Eventually(c.t, patience, name+" leads its share", func() error {
-		if _, err := c.admin.ElectLeaders(c.t.Context(), kadm.ElectPreferredReplica, nil); err != nil {
-			return err
+func (c *cluster) restoreLeaders() {
+	metadata, err := c.admin.Metadata(c.t.Context())
+	c.check(err)
+	// One election changes at most 10,000 partitions.
+	for topics := range slices.Chunk(metadata.Topics.Sorted(), 5000/topicPartitions) {
+		var set kadm.TopicsSet
+		for _, t := range topics {
+			set.Add(t.Topic, t.Partitions.Numbers()...)
 		}
-		c.AwaitAgreement(patience)
-		s, err := c.Status(name)
-		if err == nil && s.Led < s.Partitions*3/10 {
-			return fmt.Errorf("it leads %d of %d partitions", s.Led, s.Partitions)
+		_, err := c.admin.ElectLeaders(c.t.Context(), kadm.ElectPreferredReplica, set)
+		c.check(err)
+	}
+	c.AwaitAgreement(patience)
+	if s, err := c.Status(c.victim()); err != nil || s.Led < s.Partitions*3/10 {
+		c.t.Fatalf("%s does not lead a third of the partitions: %+v, %v", c.victim(), s.BrokerStatus, err)
+	}
+	c.awaitCalm()
+}
+
+// awaitCalm waits until the cluster uses less than a third of a core, or for the time settle. Followers are still busy when
+// the metadata has arrived, and that work must not count for the next measurement.
+func (c *cluster) awaitCalm() {
+	const step = 300 * time.Millisecond
+	for range settle / step {
+		before := c.cpu()
+		if !sleep.For(c.t.Context(), step) || c.cpu()-before < step/3 {
+			return
 		}
-		return err
-	})
+	}
 }
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }

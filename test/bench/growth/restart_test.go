@@ -12,7 +12,7 @@ import (
 
 const (
 	// samplesMax limits the partitions that show the end of a failover.
-	samplesMax = 50
+	samplesMax = 10
 	// largePartitions is the size of the topic that is created during a failover.
 	largePartitions = 9000
 	// bulkBefore and bulkAfter are the bytes that measureCrash writes before and after the recovery points.
@@ -58,7 +58,7 @@ func (c *cluster) revive() (took time.Duration, read int64) {
 	c.awaitExit(c.victim())
 	c.awaitFenced()
 	took, read = c.start(c.victim())
-	c.restoreLeaders(c.victim())
+	c.restoreLeaders()
 	return took, read
 }
 
