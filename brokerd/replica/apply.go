@@ -83,13 +83,13 @@ func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registratio
 	return registration{Partition: *c.New, settings: m.settingsOf(img, c.Name), self: m.cfg.NodeID, belowLevel3: img.Level() < fsm.Level3}
 }
 
-// leaderLinesMax is the number of new leaders of one delta that get a log line each. Thousands of lines would slow down a
-// failover, and bury its cause.
-const leaderLinesMax = 100
+// partitionLinesMax is the number of partitions of one delta or request that get a log line each. Thousands of lines would
+// slow down a failover, and bury its cause.
+const partitionLinesMax = 100
 
 func (m *Manager) leadAll(list []fsm.LocalPartition, img *fsm.Image) {
 	level, n := hclog.Info, newEpochs(list)
-	if n > leaderLinesMax {
+	if n > partitionLinesMax {
 		level = hclog.Debug
 		defer m.logger.Info("became leader", "partitions", n, "metadata_offset", img.AppliedOffset())
 	}

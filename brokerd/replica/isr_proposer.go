@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,22 +72,27 @@ func (o *proposer) run(ctx context.Context) {
 	}
 }
 
-// nextBatch returns proposals that are still pending, and drops the superseded ones. It copies the queue first, so that
-// it does not acquire a partition's mutex while holding its own.
-func (o *proposer) nextBatch() []queuedProposal {
-	o.mu.Lock()
-	queued := make([]queuedProposal, 0, len(o.queue))
-	for _, q := range o.queue {
-		queued = append(queued, q)
-	}
-	o.mu.Unlock()
-	var batch []queuedProposal
-	for _, q := range queued {
-		if !q.p.proposalPending(q.proposal) {
-			o.drop(q)
-		} else if len(batch) < proposalsPerRequestMax {
-			batch = append(batch, q)
+// nextBatch returns proposals that are still pending, and drops the superseded ones that it meets. It copies them first, so
+// that it does not acquire a partition's mutex while holding its own.
+func (o *proposer) nextBatch() (batch []queuedProposal) {
+	for len(batch) == 0 {
+		o.mu.Lock()
+		for _, q := range o.queue {
+			if batch = append(batch, q); len(batch) == proposalsPerRequestMax {
+				break
+			}
 		}
+		o.mu.Unlock()
+		if len(batch) == 0 {
+			return nil
+		}
+		batch = slices.DeleteFunc(batch, func(q queuedProposal) bool {
+			superseded := !q.p.proposalPending(q.proposal)
+			if superseded {
+				o.drop(q)
+			}
+			return superseded
+		})
 	}
 	return batch
 }
@@ -113,9 +119,20 @@ func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 		o.m.logger.Error("ISR change response has the wrong number of partitions", "expected", len(batch), "received", len(resp.GetPartitions()))
 		return false
 	}
-	done := true
+	done, grown := true, 0
 	for i, r := range resp.GetPartitions() {
-		done = o.handle(batch[i], r, resp.GetMetadataOffset()) && done
+		q := batch[i]
+		done = o.handle(q, r, resp.GetMetadataOffset()) && done
+		switch {
+		case r.GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
+		case q.proposal.grows && len(batch) > partitionLinesMax:
+			grown++
+		default:
+			o.m.logger.Info("ISR changed", "partition", q.p.name(), "isr", r.GetIsr(), "partition_epoch", r.GetPartitionEpoch())
+		}
+	}
+	if grown > 0 {
+		o.m.logger.Info("followers joined the ISR", "partitions", grown, "metadata_offset", resp.GetMetadataOffset())
 	}
 	return done
 }
@@ -173,7 +190,6 @@ func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult
 		if !q.proposal.aheadOf(o.m.applied.Load(), r, offset) {
 			q.p.proposalAccepted(q.proposal, r.GetIsr(), r.GetLeaderEpoch(), r.GetPartitionEpoch())
 		}
-		o.m.logger.Info("ISR changed", "partition", q.p.name(), "isr", r.GetIsr(), "partition_epoch", r.GetPartitionEpoch())
 	case controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA:
 		o.drop(q)
 		o.m.logger.Info("ISR change rejected", "partition", q.p.name(), "error", r.GetError().GetMessage())
