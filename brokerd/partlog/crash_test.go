@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
@@ -341,4 +342,33 @@ func crashAt(t *testing.T, cut int, flush partlog.FlushPolicy) {
 		t.Run(fmt.Sprintf("before change %d, %s", cut, name), func(t *testing.T) { s.h.check(t, disk(), s.opts, true) })
 	}
 	t.Run(fmt.Sprintf("before change %d, killed", cut), func(t *testing.T) { s.h.check(t, fsys.Kill(), s.opts, false) })
+}
+
+// The next process sees the writes of a killed one, but must not assume that they are on disk (I17).
+func TestAPowerCutAfterAKillAtEveryWrite(t *testing.T) {
+	t.Parallel()
+	for cut, done := 0, false; !done; cut++ {
+		fsys := partlogtest.New()
+		fsys.CutAfter(cut)
+		s, err := tell(t, fsys, partlog.FlushNone)
+		done = err == nil
+		t.Run(fmt.Sprintf("before change %d", cut), func(t *testing.T) {
+			disk, opts := fsys.Kill(), s.opts
+			opts.FS, opts.Files = disk, partlog.NewFileBudget(8)
+			l := mustOpen(t, opts)
+			start, want := l.StartOffset(), readAll(t, l)
+			checkpoint := func() error { _, err := l.Retain(partlog.RetentionPolicy{Age: -1, Bytes: -1}, clock); return err }
+			for i, step := range []func() error{l.Flush, checkpoint, l.Close} {
+				wantError(t, step(), nil)
+				opts.FS, opts.Files = disk.PowerCut(), partlog.NewFileBudget(8)
+				again := mustOpen(t, opts)
+				// The start offset can go back, because the killed process has not confirmed it.
+				got := slices.DeleteFunc(readAll(t, again), func(b []byte) bool { return lastOf(b) < start })
+				if !equalBatches(got, want) {
+					t.Fatalf("after step %d, %s: holds %s, but had flushed %s", i, again.Recovered(), describe(got), describe(want))
+				}
+				checkEpochs(t, again, got)
+			}
+		})
+	}
 }

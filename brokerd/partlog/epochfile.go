@@ -15,6 +15,10 @@ const (
 	epochEntryBytes = 12
 )
 
+// unsyncedEpochs is Log.epochsSaved after a crash. It differs from every history, so the file is written again before
+// partition.meta relies on it. The killed process may have overwritten it without a sync; see prepareDevice.
+var unsyncedEpochs = epochHistory{{NoEpoch, NoOffset}}
+
 func (h epochHistory) encode() []byte {
 	out := make([]byte, 0, len(h)*epochEntryBytes)
 	for _, entry := range h {

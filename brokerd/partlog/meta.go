@@ -33,6 +33,10 @@ type meta struct {
 	end, activeBase, activeSize int64
 }
 
+// cutPending is meta.activeSize from a truncation until the next write of the file. A process that is killed between
+// ftruncate(2) and the fsync leaves a log that only looks truncated, so recovery repeats both.
+const cutPending int64 = -1
+
 func (m meta) encode() []byte {
 	be := binary.BigEndian
 	out := make([]byte, 0, metaBodyBytes)

@@ -55,9 +55,12 @@ func (l *Log) recover(c contents) error {
 		return err
 	}
 	if reason != nil {
-		if err := r.cut(bad, position, reason); err != nil {
-			return err
-		}
+		err = r.cut(bad, position, reason)
+	} else if r.meta.activeSize == cutPending {
+		err = r.shorten()
+	}
+	if err != nil {
+		return err
 	}
 	return r.finish()
 }
@@ -71,7 +74,10 @@ func (r *recovery) begin() error {
 	if err != nil && !errors.Is(err, disk.ErrDamaged) && !isNotExist(err) {
 		return err
 	}
-	if l.epochsSaved, l.epochsUnsaved = epochs, errors.Is(err, disk.ErrDamaged); l.epochsUnsaved {
+	if err == nil {
+		l.epochsSaved = unsyncedEpochs
+	}
+	if l.epochsUnsaved = errors.Is(err, disk.ErrDamaged); l.epochsUnsaved {
 		l.recovered.repaired(epochsName)
 	}
 	if len(r.segments) == 0 {

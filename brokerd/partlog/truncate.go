@@ -182,7 +182,9 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 	if l.snapshot != nil && l.snapshot.offset > end {
 		l.snapshot = nil
 	}
-	if err := l.writeMeta(l.currentMeta(false), l.view.Load().epochs); err != nil {
+	m := l.currentMeta(false)
+	m.activeSize = cutPending
+	if err := l.writeMeta(m, l.view.Load().epochs); err != nil {
 		return err
 	}
 	if err := l.removeSnapshots(func(offset int64) bool { return offset > end }); err != nil {
