@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd/stray"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -47,4 +49,28 @@ func TestALogWithoutFilesBecomesAStray(t *testing.T) {
 	if err != nil || len(list) != 1 || list[0].GetStray().GetTopicName() == "" || list[0].GetGreatestLeaderEpoch() != 0 || list[0].GetUnreadable() {
 		t.Fatalf("the inventory is %v: %v", list, err)
 	}
+}
+
+// A sync on a failed disk may never return. The broker must still apply the metadata that moves the replica away.
+func TestRemovingAnOfflineReplicaDoesNotWaitForItsDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(epochZero))
+		s := newTestManager(t)
+		id := s.create(1)
+		p := s.open(id)
+		s.registerBroker2()
+		s.disk.beforeSync.Store(new(func(string) error { time.Sleep(time.Hour); return errDisk }))
+		if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = p.log.Flush() }()
+		synctest.Wait()
+		p.dir.fail(errDisk)
+		begun, other := time.Now(), &metadatav1.BrokerIDs{Ids: []int32{2}}
+		s.change(id, &metadatav1.PartitionChange{Replicas: other, Isr: other, Leader: new(int32(2))})
+		if waited := time.Since(begun); waited > 0 {
+			t.Errorf("the metadata waited %s for the disk", waited)
+		}
+		time.Sleep(time.Hour)
+	})
 }

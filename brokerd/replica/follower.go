@@ -41,9 +41,9 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 }
 
 // recheckPosition reports a change that no fetch has caused. Call it whenever the result of position or Manager.laneOf may
-// have changed, because a fetcher never visits an idle partition by itself. mu must be held.
+// have changed, because a fetcher never visits an idle partition by itself. It does not need mu.
 func (p *Partition) recheckPosition() {
-	if p.follower != nil && p.positionChanged != nil {
+	if p.positionChanged != nil {
 		p.positionChanged(p.id)
 	}
 }

@@ -30,7 +30,9 @@ func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
 	if p == nil {
 		return
 	}
-	p.log.KeepLatestEpoch()
+	if !p.offline() { // it would wait for a sync that may never return
+		p.log.KeepLatestEpoch()
+	}
 	if err := p.close(); err != nil && !errors.Is(err, partlog.ErrClosed) {
 		m.logError("cannot close the log of a removed replica", err)
 	}
