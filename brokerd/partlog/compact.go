@@ -63,10 +63,8 @@ func (d Dirtiness) Ratio() float64 {
 // errLogChanged aborts a compaction because truncation or retention has changed the log. Callers of Clean never see it.
 var errLogChanged = errors.New("the log changed during compaction")
 
-// CleanedOffset returns the offset up to which the log is compacted. Truncating below it can lose keys completely,
-// because their older records are already gone.
-//
-// It covers only completed compactions. After an interrupted one, a truncation above it can lose keys too.
+// CleanedOffset returns the offset up to which the log is compacted. It covers only completed compactions; see
+// TruncationFloor.
 func (l *Log) CleanedOffset() int64 { return l.cleaned.Load() }
 
 // Dirtiness returns how much of the log Clean could compact now.
@@ -220,6 +218,9 @@ func (c *compaction) run() error {
 		return c.checkConflict(err)
 	}
 	if err := c.rememberProducers(); err != nil {
+		return c.checkConflict(err)
+	}
+	if err := c.raiseFloor(); err != nil {
 		return c.checkConflict(err)
 	}
 	segments := c.v.from(c.v.start)

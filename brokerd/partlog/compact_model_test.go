@@ -227,7 +227,21 @@ func TestCrashAtEveryWriteOfACleaning(t *testing.T) {
 			if first, second := before.check(l), after.check(l); first != nil && second != nil || l.EndOffset() < floor {
 				t.Fatalf("before change %d, %s: ends at %d, at least %d was written: %v; %v\n%s\n%s", cut, how, l.EndOffset(), floor, first, second, l.Recovered(), show(t, l))
 			}
+			checkFloor(t, l, before)
 			goOnCleaning(t, l, opts, cut%2 == 0)
+		}
+	}
+}
+
+// checkFloor checks that compaction has removed a value only in favour of a record below TruncationFloor.
+func checkFloor(t *testing.T, l *partlog.Log, written book) {
+	t.Helper()
+	held, err := entriesOf(l)
+	wantError(t, err, nil)
+	for _, e := range written.below(l.EndOffset()) {
+		replaces := func(later entry) bool { return later.key == e.key && later.offset > e.offset }
+		if !e.tombstone && !slices.Contains(held, e) && !slices.ContainsFunc(written.below(l.TruncationFloor()), replaces) {
+			t.Fatalf("a truncation to offset %d would lose the key of %v:\n%s", l.TruncationFloor(), e, show(t, l))
 		}
 	}
 }

@@ -66,8 +66,8 @@ func (m cleanedMark) syncAndWrite(fsys FS, dir string) error {
 	return m.write(fsys, dir)
 }
 
-func readCleanedMark(fsys FS, dir string) (cleanedMark, error) {
-	body, err := readSmallFile(fsys, filepath.Join(dir, cleanedName), cleanedMagic)
+func readCleanedMark(fsys FS, name string) (cleanedMark, error) {
+	body, err := readSmallFile(fsys, name, cleanedMagic)
 	if err != nil {
 		return cleanedMark{}, err
 	}
@@ -174,12 +174,17 @@ func (l *Log) markCleaned(upTo int64, generation uint64) error {
 		return l.failUnlessNoSpace("compact", err)
 	}
 	l.cleaned.Store(upTo)
-	return nil
+	return l.maybeEndCleaning()
 }
 
 // lowerCleanedOffset lowers CleanedOffset to end before a truncation, so that records appended later count as dirty. l.disk must
 // be held.
 func (l *Log) lowerCleanedOffset(end int64) error {
+	if l.cleaning.Load() > end {
+		if err := l.writeCleaning(end); err != nil {
+			return err
+		}
+	}
 	if l.cleaned.Load() <= end {
 		return nil
 	}
@@ -193,10 +198,13 @@ func (l *Log) lowerCleanedOffset(end int64) error {
 // resumeCleaning completes or discards a replacement that a crash interrupted; see cleanedMark. It must run before the
 // segments are loaded. It returns the remaining file names.
 func (l *Log) resumeCleaning(names []string) ([]string, error) {
+	if err := l.loadCleaning(names); err != nil {
+		return nil, err
+	}
 	fsys, m := l.opts.FS, cleanedMark{}
 	if slices.Contains(names, cleanedName) {
 		var err error
-		m, err = readCleanedMark(fsys, l.dir)
+		m, err = readCleanedMark(fsys, filepath.Join(l.dir, cleanedName))
 		if err != nil && !errors.Is(err, disk.ErrDamaged) {
 			return nil, err
 		}

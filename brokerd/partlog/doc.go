@@ -47,6 +47,7 @@
 //	partition.meta        identity, start offset, recovery point, clean mark    meta.go
 //	leader-epochs         the first offset of each leader epoch                 epochs.go
 //	cleaned               the progress of compaction                            compact_swap.go
+//	cleaning              the end of an unfinished compaction                   compact_floor.go
 //	000.log               a sealed segment with offsets 0 to 499                segment.go
 //	000.index             offset -> file position                               index.go
 //	000.timeindex         timestamp -> offset                                   index.go

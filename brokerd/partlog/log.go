@@ -44,8 +44,8 @@ type Log struct {
 	// if it changed during the read.
 	generation atomic.Uint64
 
-	// cleaned is CleanedOffset. It changes only under disk.
-	cleaned atomic.Int64
+	// cleaned is CleanedOffset, and cleaning the offset in the file cleaningName, or 0. They change only under disk.
+	cleaned, cleaning atomic.Int64
 
 	// failure, once set, is returned by all writes.
 	failure atomic.Pointer[error]

@@ -100,10 +100,10 @@ type span struct {
 
 // allowsRegion reports whether a read that begins with the batch first may return a region.
 //
-// A region cannot leave out empty batches. Compaction leaves those below the cleaned offset.
+// A region cannot leave out empty batches. Compaction leaves those below TruncationFloor.
 func (l *Log) allowsRegion(file File, first recordbatch.Header) bool {
 	_, sendable := file.(SendableFile)
-	return sendable && !l.unmarkable.Load() && first.RecordCount > 0 && first.BaseOffset >= l.cleaned.Load()
+	return sendable && !l.unmarkable.Load() && first.RecordCount > 0 && first.BaseOffset >= l.TruncationFloor()
 }
 
 // maybeSpan sets r.span to the whole batches below upTo in the most bytes at start, and returns the offset after them. It

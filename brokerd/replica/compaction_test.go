@@ -110,6 +110,35 @@ func TestTruncatingCompactedRecordsRestartsTheLog(t *testing.T) {
 	}
 }
 
+// The broker stops after the compaction has replaced its first segment. That segment then has no value of the key.
+func TestTruncatingAfterAnInterruptedCompactionRestartsTheLog(t *testing.T) {
+	s := newTestManager(t)
+	p := s.compacted(1)
+	s.versions(p.id, 40)
+	_, policy, _ := p.cleanPolicy(s.img)
+	size := p.log.SizeBytes()
+	policy.MaxKeys, policy.Pace = 10, func(int64) error {
+		if p.log.SizeBytes() < size {
+			return context.Canceled
+		}
+		return nil
+	}
+	p.log.SetSegmentBytes(1) // so that it replaces one segment at a time
+	if _, err := p.log.Clean(policy); !errors.Is(err, context.Canceled) {
+		t.Fatal(err)
+	}
+	s.restart()
+	p = s.open(p.id)
+	first, err := p.log.Read(0, 1, 40, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.resetEpochs() // a leader never truncates
+	if cut, err := p.truncate(EpochEnd{Epoch: 0, EndOffset: first.NextOffset}, 40); err != nil || p.log.EndOffset() != 0 {
+		t.Fatalf("%+v, %v: the log ends at %d, and has lost the key", cut, err, p.log.EndOffset())
+	}
+}
+
 func TestTheCleanersRateIsDynamic(t *testing.T) {
 	s := newTestManager(t)
 	for value, want := range map[string]int64{"1e6": 1_000_000, "1.7976931348623157E308": math.MaxInt64} {

@@ -34,7 +34,7 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 	if to < p.log.StartOffset() {
 		return truncation{from: end, to: to, high: high}, p.restartAt(to)
 	}
-	if to < p.log.CleanedOffset() {
+	if to < p.log.TruncationFloor() {
 		// This happens only after an unclean election. Compaction removed older values in favour of records that are
 		// now being truncated, so the follower must fetch the whole log again.
 		start := p.log.StartOffset()
