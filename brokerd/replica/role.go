@@ -256,7 +256,7 @@ type follower struct {
 	confirmed confirmation
 	// uncleanEpoch is the leader epoch of the partition's latest unclean election, or 0.
 	uncleanEpoch int32
-	// tailCopy is the latest copy of a large tail in this leader epoch, or nil.
+	// tailCopy is the latest copy of a tail in this leader epoch, or nil.
 	tailCopy *tailCopy
 }
 

@@ -33,12 +33,17 @@ type tailStore struct {
 	large chan<- func(context.Context)
 }
 
-// tailCopy is a copy that runs in the background. Partition.mu guards it.
+// tailCopy is a copy that runs in the background, or has ended. Partition.mu guards it.
 type tailCopy struct {
 	tail stray.Tail
 	err  error
 	// ended is zero while the copy runs.
 	ended time.Time
+}
+
+// endedFor reports whether the copy has ended, and was for all records of t. c may be nil.
+func (c *tailCopy) endedFor(t stray.Tail) bool {
+	return c != nil && !c.ended.IsZero() && c.tail.First <= t.First && c.tail.Last == t.Last
 }
 
 // errSavingTail is returned until a large tail is saved. The fetcher then repeats its fetch.
@@ -70,7 +75,7 @@ func (p *Partition) keepTail(c fetchedData) (keptTail, error) {
 		if size > tailInlineBytesMax && p.tails.large != nil {
 			t.Path, err = p.saveLargeTail(t, size, c.leaderEpoch)
 		} else {
-			t.Path, err = p.saveTail(context.Background(), t, size, c.leaderEpoch)
+			t.Path, err = p.saveSmallTail(t, size, c.leaderEpoch)
 		}
 	}
 	switch {
@@ -112,6 +117,25 @@ func (p *Partition) planTail(c fetchedData) (stray.Tail, bool) {
 	return t, t.First < end
 }
 
+// saveSmallTail is saveTail, unless the tail is saved already. The fetcher repeats a truncation until it has space.
+func (p *Partition) saveSmallTail(t stray.Tail, size int64, leaderEpoch int32) (path string, err error) {
+	p.mu.Lock()
+	f := p.follower
+	if f != nil && f.tailCopy.endedFor(t) && f.tailCopy.err == nil {
+		path = f.tailCopy.tail.Path
+	}
+	p.mu.Unlock()
+	if path != "" {
+		return path, nil
+	}
+	if t.Path, err = p.saveTail(context.Background(), t, size, leaderEpoch); err == nil && f != nil {
+		p.mu.Lock()
+		f.tailCopy = &tailCopy{tail: t, ended: t.Since}
+		p.mu.Unlock()
+	}
+	return t.Path, err
+}
+
 // saveLargeTail is saveTail in the background. It returns errSavingTail until the copy has ended, and then its result.
 // The log does not grow meanwhile, because the leader sends no records to a follower that has diverged.
 func (p *Partition) saveLargeTail(t stray.Tail, size int64, leaderEpoch int32) (path string, err error) {
@@ -120,10 +144,8 @@ func (p *Partition) saveLargeTail(t stray.Tail, size int64, leaderEpoch int32) (
 	if p.follower == nil || p.leaderEpoch != leaderEpoch {
 		return "", errNotFollowing
 	}
-	if c := p.follower.tailCopy; c != nil && !c.ended.IsZero() && c.tail.First <= t.First && c.tail.Last == t.Last {
-		if c.err == nil || t.Since.Sub(c.ended) < tailRetryDelay {
-			return c.tail.Path, c.err
-		}
+	if c := p.follower.tailCopy; c.endedFor(t) && (c.err == nil || t.Since.Sub(c.ended) < tailRetryDelay) {
+		return c.tail.Path, c.err
 	}
 	c := &tailCopy{tail: t}
 	select {

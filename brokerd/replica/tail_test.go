@@ -167,6 +167,19 @@ func TestOnlyUncommittedRecordsAreCutOffWithoutACopy(t *testing.T) {
 	}
 }
 
+// A truncation of sent bytes can wait for space, and the fetcher then retries it 20 times a second.
+func TestATailIsSavedOnceForARepeatedTruncation(t *testing.T) {
+	b, disk := divergedFollower(t, 30, 2)
+	first, err := b.keepTail(divergesAt(10))
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := disk.Ops()
+	if again, err := b.keepTail(divergesAt(10)); err != nil || again.Path != first.Path || disk.Ops() != before {
+		t.Fatalf("the retry made %d changes on disk for %q, after %q: %v", disk.Ops()-before, again.Path, first.Path, err)
+	}
+}
+
 // The fetcher also serves other partitions, so it must not wait for a long copy, or repeat a failed one at every fetch.
 func TestALargeTailIsCopiedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
