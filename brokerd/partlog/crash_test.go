@@ -372,3 +372,13 @@ func TestAPowerCutAfterAKillAtEveryWrite(t *testing.T) {
 		})
 	}
 }
+
+// The power cut takes the segment back to the size in the clean mark, but keeps the epochs of the lost batches.
+func TestARevivedCleanMarkHasNoEpochsBeyondItsEnd(t *testing.T) {
+	disk := newDisk()
+	s := &story{t: t, opts: options(disk), l: mustOpen(t, options(disk))}
+	wantError(t, errors.Join(s.append(2, 1), s.reopen(), s.append(2, 1), s.append(2, 2), s.append(2, 3)), nil)
+	disk.Hook(failing("rename", "partition.meta"))
+	wantError(t, s.moveStart(1), partlog.ErrStorage)
+	s.h.check(t, disk.PowerCut(), s.opts, true)
+}

@@ -194,7 +194,8 @@ func (l *Log) openClean(c contents) error {
 	for _, s := range c.segments {
 		s.synced = s.size.Load()
 	}
-	v := &view{segments: c.segments, start: c.meta.start, epochs: epochs}
+	// A power cut can make an old mark valid again, beside the epochs of the batches that it has lost.
+	v := &view{segments: c.segments, start: c.meta.start, epochs: epochs.truncateEnd(c.meta.end + 1)}
 	if err := v.active().loadIndex(); err != nil {
 		return err
 	}
