@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/test/harness"
@@ -26,6 +27,9 @@ const (
 	// topicPartitions is the size of the topics that fill the cluster, and topicsAtOnce how many one request creates.
 	topicPartitions = 100
 	topicsAtOnce    = 10
+	// fillBytes is the size of the records that fill the cluster. A log of at most 4 KiB would be too cheap to close and
+	// open, because it has no index and no snapshot.
+	fillBytes = 5000
 	// patience is the timeout of every step.
 	patience = 5 * time.Minute
 )
@@ -39,13 +43,17 @@ type cluster struct {
 	// brokers has the names and addresses. The process ids in it become outdated.
 	brokers []localcluster.Node
 	topics  []string
+	// filled is the number of bytes that fill has written to each broker.
+	filled int
+	// peaks has the most resident bytes of a node of each role.
+	peaks map[string]int64
 }
 
 // startCluster starts the processes, creates the partitions and writes their records.
 func startCluster(t *testing.T, results *column) *cluster {
 	// Leaders move back only when a measurement asks for that. The session timeout is that of production.
 	options := harness.Options{Set: []string{"auto.leader.rebalance.enable=false", "broker.session.timeout.ms=9000"}}
-	c := &cluster{Cluster: harness.Start(t, options), t: t, results: results}
+	c := &cluster{Cluster: harness.Start(t, options), t: t, results: results, peaks: map[string]int64{}}
 	t.Cleanup(c.CrashAll) // a clean stop would only take time
 	for _, n := range c.Nodes() {
 		if n.Role == localcluster.Broker {
@@ -78,9 +86,11 @@ func (c *cluster) fill() {
 	c.record(createCPU, milliseconds(c.cpu()-before)/float64(len(c.topics)*topicPartitions))
 	p := c.newProducer(c.brokers)
 	defer p.close()
-	for range c.results.records {
+	for i := range c.results.records {
+		batch := mustBatch(1, fillBytes, &recordbatch.Producer{BaseSequence: int32(i)})
 		for _, topic := range c.topics {
-			c.check(p.produce(partitionsOf(topic, topicPartitions), smallBatch))
+			c.check(p.produce(partitionsOf(topic, topicPartitions), batch))
+			c.filled += topicPartitions * len(batch)
 		}
 	}
 	c.awaitCalm()
@@ -114,13 +124,16 @@ func (c *cluster) cpu() (sum time.Duration) {
 	return sum
 }
 
-// signal does not wait, unlike the verbs of the harness. Those also give up on a clean stop after 30 s.
-func (c *cluster) signal(name string, s syscall.Signal) {
+// signal returns when it has sent s. It does not wait, unlike the verbs of the harness. Those also give up on a clean stop
+// after 30 s.
+func (c *cluster) signal(name string, s syscall.Signal) time.Time {
+	c.notePeaks()
 	pid := c.Node(name).PID
 	if pid <= 0 {
 		c.t.Fatalf("%s is not running", name)
 	}
 	c.check(syscall.Kill(pid, s))
+	return time.Now()
 }
 
 func (c *cluster) awaitExit(name string) {

@@ -16,7 +16,7 @@ import (
 var (
 	sizes   = flag.String("sizes", "", "numbers of partitions on each broker, separated by commas; empty skips the benchmark")
 	records = flag.String("records", "0,1", "records in each partition, separated by commas; each value gets its own cluster")
-	only    = flag.String("measure", "", "measurements, separated by commas: idle, topic, latency, failover, restart, crash, busy; empty runs all")
+	only    = flag.String("measure", "", "measurements, separated by commas: idle, topic, latency, failover, restart, crash, memory, busy; empty runs all")
 	span    = flag.Duration("span", 15*time.Second, "how long idle and latency measure")
 	page    = flag.String("page", "", "Markdown file whose table of measurements is replaced")
 )
@@ -37,6 +37,7 @@ var measurements = []struct {
 	{"failover", (*cluster).measureFailover},
 	{"restart", (*cluster).measureRestart},
 	{"crash", (*cluster).measureCrash},
+	{"memory", (*cluster).measurePeaks},
 	{"busy", (*cluster).measureBusyFailover},
 }
 

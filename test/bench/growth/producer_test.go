@@ -16,14 +16,14 @@ import (
 // These versions name topics, and do not need their ids.
 const produceVersion, metadataVersion = 12, 9
 
-var smallBatch = mustBatch(1, 100)
+var smallBatch = mustBatch(1, 100, nil)
 
-func mustBatch(count, valueBytes int) []byte {
+func mustBatch(count, valueBytes int, idempotent *recordbatch.Producer) []byte {
 	list := make([]recordbatch.Record, count)
 	for i := range list {
 		list[i] = recordbatch.Record{TimestampMs: time.Now().UnixMilli(), Value: make([]byte, valueBytes)}
 	}
-	batch, err := recordbatch.Build(list, recordbatch.BuildOptions{})
+	batch, err := recordbatch.Build(list, recordbatch.BuildOptions{Producer: idempotent})
 	if err != nil {
 		panic(err)
 	}

@@ -12,35 +12,39 @@ import (
 type figure string
 
 const (
-	createCPU       figure = "Create a partition: CPU of all nodes, ms"
-	topicCPU        figure = "Add a topic and write a record: CPU of all nodes, ms"
-	topicTime       figure = "Add a topic: median, ms"
-	topicWritten    figure = "Add a topic and write a record: median, ms"
-	topicWrittenMax figure = "Add a topic and write a record: slowest, ms"
-	idleCPU         figure = "Idle broker: % of a core"
-	idleMemory      figure = "Idle broker: resident MB"
-	peakMemory      figure = "Broker: peak resident MB"
-	idleFiles       figure = "Idle broker: open files"
-	quorumIdleCPU   figure = "Idle active controller: % of a core"
-	quorumMemory    figure = "Largest quorum node: resident MB"
-	produceP50      figure = "Produce, 500 requests/s: p50, ms"
-	produceP99      figure = "Produce, 500 requests/s: p99, ms"
-	produceMax      figure = "Produce, 500 requests/s: slowest, ms"
-	failover        figure = "Failover after SIGKILL, s"
-	busyFailover    figure = "Failover while 9,000 partitions are created, s"
-	laterFailover   figure = "Failover after they are created, s"
-	cleanStop       figure = "Clean stop, s"
-	cleanStart      figure = "Clean start until in sync, s"
-	cleanRead       figure = "Clean start: MB read"
-	crashStart      figure = "Start after SIGKILL until in sync, s"
-	crashWritten    figure = "MB written since the recovery points"
-	crashRead       figure = "Start after SIGKILL: MB read beyond a clean start"
+	createCPU        figure = "Create a partition: CPU of all nodes, ms"
+	topicCPU         figure = "Add a topic and write a record: CPU of all nodes, ms"
+	topicTime        figure = "Add a topic: median, ms"
+	topicWritten     figure = "Add a topic and write a record: median, ms"
+	topicWrittenMax  figure = "Add a topic and write a record: slowest, ms"
+	idleCPU          figure = "Idle broker: % of a core"
+	idleMemory       figure = "Idle broker: resident MB"
+	peakMemory       figure = "Broker: peak resident MB"
+	idleFiles        figure = "Idle broker: open files"
+	quorumIdleCPU    figure = "Idle active controller: % of a core"
+	quorumMemory     figure = "Largest quorum node: resident MB"
+	quorumPeakMemory figure = "Quorum node: peak resident MB"
+	produceP50       figure = "Produce, 500 requests/s: p50, ms"
+	produceP99       figure = "Produce, 500 requests/s: p99, ms"
+	produceMax       figure = "Produce, 500 requests/s: slowest, ms"
+	failover         figure = "Failover after SIGKILL, s"
+	busyFailover     figure = "Failover while 9,000 partitions are created, s"
+	laterFailover    figure = "Failover after they are created, s"
+	cleanStop        figure = "Clean stop, s"
+	cleanStart       figure = "Clean start until in sync, s"
+	cleanRead        figure = "Clean start: MB read"
+	crashStart       figure = "SIGKILL, 4 logs changed: start until in sync, s"
+	crashWritten     figure = "SIGKILL, 4 logs changed: MB written"
+	crashRead        figure = "SIGKILL, 4 logs changed: MB read beyond a clean start"
+	dirtyStart       figure = "SIGKILL, all logs changed: start until in sync, s"
+	dirtyWritten     figure = "SIGKILL, all logs changed: MB written"
+	dirtyRead        figure = "SIGKILL, all logs changed: MB read"
 )
 
 var rows = []figure{
 	createCPU, topicCPU, topicTime, topicWritten, topicWrittenMax, idleCPU, idleMemory, peakMemory, idleFiles, quorumIdleCPU,
-	quorumMemory, produceP50, produceP99, produceMax, failover, busyFailover, laterFailover, cleanStop, cleanStart, cleanRead,
-	crashStart, crashWritten, crashRead,
+	quorumMemory, quorumPeakMemory, produceP50, produceP99, produceMax, failover, busyFailover, laterFailover,
+	cleanStop, cleanStart, cleanRead, crashStart, crashWritten, crashRead, dirtyStart, dirtyWritten, dirtyRead,
 }
 
 // column holds the figures of one cluster.
@@ -79,7 +83,10 @@ var targets = []target{
 	{figure: cleanStart, partitions: 50_000, most: 15},
 	{figure: crashStart, partitions: 50_000, basePartitions: 10_000, most: 5},
 	{figure: crashStart, partitions: 50_000, most: 15},
+	{figure: dirtyStart, partitions: 50_000, basePartitions: 10_000, most: 5},
+	{figure: dirtyStart, partitions: 50_000, most: 15},
 	{figure: crashRead, per: crashWritten, most: 1.2},
+	{figure: dirtyRead, per: dirtyWritten, most: 1.2},
 	{figure: busyFailover, per: laterFailover, most: 1.5},
 }
 

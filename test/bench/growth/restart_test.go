@@ -47,8 +47,7 @@ func (c *cluster) failOver(before func()) time.Duration {
 	sample, p := c.ledByVictim(), c.newProducer(c.brokers[1:])
 	defer p.close()
 	before()
-	began := time.Now()
-	c.signal(c.victim(), syscall.SIGKILL)
+	began := c.signal(c.victim(), syscall.SIGKILL)
 	c.check(p.produce(sample, smallBatch))
 	return time.Since(began)
 }
@@ -74,14 +73,20 @@ func (c *cluster) awaitFenced() {
 	})
 }
 
+// measureFailover also measures the worst start: no log has been flushed, so each needs recovery. The bytes that it reads
+// include the metadata and the small files.
 func (c *cluster) measureFailover() {
 	c.record(failover, c.failOver(func() {}).Seconds())
-	c.revive()
+	took, read := c.revive()
+	c.record(dirtyStart, took.Seconds())
+	if c.filled > 0 {
+		c.record(dirtyWritten, float64(c.filled)/1e6)
+		c.record(dirtyRead, float64(read)/1e6)
+	}
 }
 
 func (c *cluster) measureRestart() {
-	began := time.Now()
-	c.signal(c.victim(), syscall.SIGTERM)
+	began := c.signal(c.victim(), syscall.SIGTERM)
 	c.awaitExit(c.victim())
 	c.record(cleanStop, time.Since(began).Seconds())
 	took, read := c.revive()
@@ -95,7 +100,7 @@ func (c *cluster) measureCrash() {
 	const partitions = 4
 	c.check(c.create(partitions, "bulk"))
 	write := func(bytes int) (written int) {
-		p, batch := c.newProducer(c.brokers), mustBatch(256, 1000)
+		p, batch := c.newProducer(c.brokers), mustBatch(256, 1000, nil)
 		defer p.close()
 		for ; written < bytes; written += partitions * len(batch) {
 			c.check(p.produce(partitionsOf("bulk", partitions), batch))

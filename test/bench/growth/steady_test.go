@@ -87,13 +87,22 @@ func (c *cluster) measureLatency() {
 	c.record(produceP50, milliseconds(all.Median()))
 	c.record(produceP99, milliseconds(all[len(all)*99/100]))
 	c.record(produceMax, milliseconds(slices.Max(all)))
-	var peak int64
-	for _, b := range c.brokers {
-		kiB, err := procNumber(c.Node(b.Name).PID, "status", "VmHWM:")
+}
+
+// measurePeaks records the most memory that a node has had in any of the earlier measurements.
+func (c *cluster) measurePeaks() {
+	c.notePeaks()
+	c.record(peakMemory, float64(c.peaks[localcluster.Broker])/1e6)
+	c.record(quorumPeakMemory, float64(c.peaks[localcluster.Quorum])/1e6)
+}
+
+// notePeaks updates c.peaks. Call it before a node stops.
+func (c *cluster) notePeaks() {
+	for _, n := range c.Nodes() {
+		kiB, err := procNumber(n.PID, "status", "VmHWM:")
 		c.check(err)
-		peak = max(peak, kiB<<10)
+		c.peaks[n.Role] = max(c.peaks[n.Role], kiB<<10)
 	}
-	c.record(peakMemory, float64(peak)/1e6)
 }
 
 // paced sends a request every gap. A request that must wait for the previous one counts from the time when it was due,
