@@ -45,10 +45,11 @@ func (c *Cluster) WithAdminAt(ctx context.Context, img *fsm.Image, do func(conte
 	if err != nil {
 		return servers.Warnings, err
 	}
-	cl, err := c.kafkaClient(ctx, servers.Value)
+	cl, err := c.acquireKafka(servers.Value)
 	if err != nil {
 		return servers.Warnings, err
 	}
+	defer c.releaseKafka(cl)
 	a := &Admin{timeout: c.cfg.Timeout, awaitBrokers: c.awaitBrokers, warnings: servers.Warnings}
 	a.Dial = func(overrides ...kgo.Opt) (*kgo.Client, error) { return c.cfg.DialBrokers(servers.Value, overrides...) }
 	a.use(cl, false)

@@ -5,6 +5,7 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -13,7 +14,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
@@ -77,9 +77,9 @@ type Cluster struct {
 	// kafka is nil until the first call to a broker. servers are its bootstrap servers.
 	kafka   *kgo.Client
 	servers []string
-	// outdated is true from a change of servers until the client has reloaded its list of brokers.
-	outdated bool
-	closed   bool
+	// calls has every open client, with the number of calls that use it.
+	calls  map[*kgo.Client]int
+	closed bool
 }
 
 // New returns a Cluster. It connects on first use.
@@ -97,11 +97,11 @@ func (c *Cluster) Close() {
 		c.quorum.Close()
 	}
 	c.mu.Lock()
-	kafka := c.kafka
+	open := slices.Collect(maps.Keys(c.calls))
 	c.closed = true
 	c.mu.Unlock()
-	if kafka != nil {
-		kafka.Close()
+	for _, cl := range open {
+		cl.Close()
 	}
 }
 
@@ -135,39 +135,45 @@ func (c *Cluster) identify(ctx context.Context) error {
 	return err
 }
 
-// kafkaClient returns the Kafka client. If the live brokers have changed, it first reloads the client's list of brokers.
-// franz-go would keep a dead broker for minutes, and fails a request if it picks that broker twice in a row.
-func (c *Cluster) kafkaClient(ctx context.Context, servers []string) (*kgo.Client, error) {
-	cl, outdated, err := c.useServers(servers)
-	if err != nil || !outdated {
-		return cl, err
-	}
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	if _, err := req.RequestWith(ctx, cl); err == nil { // otherwise the caller's own request reports what is wrong
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.outdated = c.outdated && !slices.Equal(servers, c.servers)
-	}
-	return cl, nil
-}
-
-// useServers creates the Kafka client or replaces its bootstrap servers, because all brokers may have been replaced.
-func (c *Cluster) useServers(servers []string) (_ *kgo.Client, outdated bool, err error) {
+// acquireKafka returns the Kafka client for the given bootstrap servers. The caller passes it to releaseKafka.
+//
+// A change of the live brokers replaces the client. franz-go keeps a dead broker for minutes, and may pick it for any
+// request, even for the one that would reload its list of brokers.
+func (c *Cluster) acquireKafka(servers []string) (*kgo.Client, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return nil, false, kgo.ErrClientClosed
+		return nil, kgo.ErrClientClosed
 	}
-	if c.kafka == nil {
-		c.kafka, err = c.cfg.DialBrokers(servers)
-	} else if !slices.Equal(servers, c.servers) {
-		c.outdated, err = true, c.kafka.UpdateSeedBrokers(servers...)
+	if c.kafka == nil || !slices.Equal(servers, c.servers) {
+		cl, err := c.cfg.DialBrokers(servers)
+		if err != nil {
+			return nil, err
+		}
+		c.kafka, c.servers = cl, servers
 	}
-	if err == nil {
-		c.servers = servers
+	if c.calls == nil {
+		c.calls = map[*kgo.Client]int{}
 	}
-	return c.kafka, c.outdated, err
+	c.calls[c.kafka]++
+	return c.kafka, nil
+}
+
+// releaseKafka ends a call, and closes the replaced clients that no call uses.
+func (c *Cluster) releaseKafka(used *kgo.Client) {
+	var unused []*kgo.Client
+	c.mu.Lock()
+	c.calls[used]--
+	for cl, calls := range c.calls {
+		if calls == 0 && cl != c.kafka && !c.closed {
+			unused = append(unused, cl)
+			delete(c.calls, cl)
+		}
+	}
+	c.mu.Unlock()
+	for _, cl := range unused {
+		cl.Close()
+	}
 }
 
 // bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials. If img is

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
@@ -155,31 +156,46 @@ func TestOneClusterServesConcurrentCallsThroughFailures(t *testing.T) {
 	})
 }
 
-func TestClientForgetsADeadBrokerBeforeTheNextCall(t *testing.T) {
+func TestNoCallWaitsForAFencedBroker(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := brokerdtest.New(t, 1, 3, nil)
-		cluster := New(configOf(c.Quorum))
-		defer cluster.Close()
-		known := func() (brokers int) {
-			_, err := cluster.WithAdmin(t.Context(), func(ctx context.Context, a *Admin) error {
-				brokers = len(a.Kafka.DiscoveredBrokers())
-				_, err := a.BrokerMetadata(ctx)
+		c := brokerdtest.New(t, 1, 2, nil)
+		ask := func(ctx context.Context, a *Admin) error {
+			_, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, a.Kafka)
+			return err
+		}
+		call := func(cluster *Cluster, do func(context.Context, *Admin) error) {
+			t.Helper()
+			if _, err := cluster.WithAdmin(t.Context(), do); err != nil {
+				t.Error(err)
+			}
+		}
+		clusters := make([]*Cluster, 8) // each client picks its brokers in a random order
+		for i := range clusters {
+			clusters[i] = New(configOf(c.Quorum))
+			defer clusters[i].Close()
+			call(clusters[i], ask)
+			call(clusters[i], ask)
+		}
+		var long sync.WaitGroup
+		defer long.Wait()
+		long.Go(func() { // this call keeps its client through the change
+			call(clusters[0], func(ctx context.Context, a *Admin) error {
+				time.Sleep(time.Minute)
+				_, err := a.Kafka.Broker(2).Request(ctx, kmsg.NewPtrMetadataRequest())
 				return err
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			return brokers
-		}
-		known()
-		if got := known(); got != 3 {
-			t.Fatalf("the client has %d brokers, want 3", got)
-		}
+		})
+		synctest.Wait()
+		c.Quorum.Net.Partition("tool", c.Broker(1).Name)
 		c.Crash(c.Broker(1))
 		time.Sleep(20 * time.Second)
-		if got := known(); got != 2 {
-			t.Errorf("the client has %d brokers after one has died, want 2", got)
+		start := time.Now()
+		for _, cluster := range slices.Repeat(clusters, 3) {
+			call(cluster, ask)
+		}
+		if took := time.Since(start); took >= hungAfter {
+			t.Errorf("the calls took %s, so one has waited for the fenced broker", took)
 		}
 	})
 }
