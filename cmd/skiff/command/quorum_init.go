@@ -82,12 +82,19 @@ func (f *finder) awaitController(ctx context.Context, voters []bootstrap.Voter) 
 	c, err := f.dialQuorum(addresses)
 	if err == nil {
 		defer c.Close()
-		for err = checkServing(ctx, c, addresses); err != nil && awaitNextPoll(ctx); {
-			err = checkServing(ctx, c, addresses)
-		}
+		err = awaitServing(ctx, c, addresses)
 	}
 	if err != nil {
 		fmt.Fprintf(f.stderr, "warning: the quorum is initialised, but not ready yet (%s); run `skiff doctor`\n", client.Reason(err))
+	}
+}
+
+// awaitServing waits until a controller is active and all nodes are ready. If ctx ends first, it returns what is missing.
+func awaitServing(ctx context.Context, c *client.Client, addresses []string) error {
+	for {
+		if err := checkServing(ctx, c, addresses); err == nil || !awaitNextPoll(ctx) {
+			return err
+		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // restoring holds the flags and output streams of `skiff snapshot restore`.
@@ -249,7 +250,8 @@ func (r *restoring) report(path string, done bootstrap.Restored) error {
 // leaderTimeout is how long restore waits for an active controller. An election takes about a second.
 const leaderTimeout = 15 * time.Second
 
-// awaitLeader waits for an active controller. A timeout is only a warning, because the restore itself is complete.
+// awaitLeader waits for an active controller, and then for the other nodes, so that the next command finds a healthy quorum.
+// A timeout is only a warning, because the restore itself is complete.
 func (r *restoring) awaitLeader() {
 	controllers := addressesOfVoters(r.voters)
 	c, err := r.f.dialQuorum(controllers)
@@ -260,11 +262,15 @@ func (r *restoring) awaitLeader() {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), leaderTimeout)
 	defer cancel()
-	if id := awaitActive(ctx, c, controllers); id >= 0 {
-		r.note(fmt.Sprintf("node %d is the active controller", id))
+	id := awaitActive(ctx, c, controllers)
+	if id < 0 {
+		r.note("warning: the quorum is restored, but no controller is active yet; check `skiff quorum status`")
 		return
 	}
-	r.note("warning: the quorum is restored, but no controller is active yet; check `skiff quorum status`")
+	r.note(fmt.Sprintf("node %d is the active controller", id))
+	if err := awaitServing(ctx, c, controllers); err != nil {
+		r.note(fmt.Sprintf("warning: the quorum is restored, but not ready yet (%s); check `skiff quorum status`", client.Reason(err)))
+	}
 }
 
 // irreversible lists the effects of the restore that cannot be undone.
