@@ -35,7 +35,7 @@ type usageReporter struct {
 // reportUsage reports until ctx is done. It has its own goroutine, so that it delays no heartbeat.
 func (b *Broker) reportUsage(ctx context.Context) {
 	r := &usageReporter{nodeID: b.cfg.NodeID, send: b.client.ReportUsage}
-	var sizes []replica.ReplicaSize // reused, because it can have megabytes
+	var sizes []replica.LogSize // reused, because it can have megabytes
 	for failing := false; sleep.For(ctx, usageInterval); {
 		// Until the broker has applied its registration, it may not have opened all its replicas.
 		key, ok := b.reports.key()
@@ -67,7 +67,7 @@ func fileSystemID(bootID, device string) string {
 }
 
 // report sends the directories and the sizes that changed. If the controller lacks earlier requests, it sends all sizes.
-func (r *usageReporter) report(ctx context.Context, brokerEpoch int64, dirs []*controllerv1.DirectoryUsage, sizes []replica.ReplicaSize) error {
+func (r *usageReporter) report(ctx context.Context, brokerEpoch int64, dirs []*controllerv1.DirectoryUsage, sizes []replica.LogSize) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -89,7 +89,7 @@ func (r *usageReporter) report(ctx context.Context, brokerEpoch int64, dirs []*c
 }
 
 // addChanges puts up to usageReplicasMax changed sizes into req, and records them as sent.
-func (r *usageReporter) addChanges(req *controllerv1.ReportUsageRequest, sizes []replica.ReplicaSize) {
+func (r *usageReporter) addChanges(req *controllerv1.ReportUsageRequest, sizes []replica.LogSize) {
 	if req.Replace = r.sent == nil; req.GetReplace() {
 		r.sent = map[fsm.PartitionID]int64{}
 	}

@@ -44,9 +44,9 @@ func (s *usageSink) send(_ context.Context, req *controllerv1.ReportUsageRequest
 	return &controllerv1.ReportUsageResponse{}, nil
 }
 
-func listOf(sizes map[fsm.PartitionID]int64) (list []replica.ReplicaSize) {
+func listOf(sizes map[fsm.PartitionID]int64) (list []replica.LogSize) {
 	for id, size := range sizes {
-		list = append(list, replica.ReplicaSize{ID: id, Bytes: size})
+		list = append(list, replica.LogSize{ID: id, Bytes: size})
 	}
 	return list
 }

@@ -37,7 +37,7 @@ func TestPeriodicTasksAllocateNothingForAPartition(t *testing.T) {
 			s.append(fsm.PartitionID{Topic: topic, Partition: i})
 		}
 		synctest.Wait()
-		var sizes []ReplicaSize
+		var sizes []LogSize
 		for name, task := range map[string]func(){
 			"checkpoint":      func() { _ = s.checkpoint() },
 			"usage":           func() { _, sizes, _ = s.Usage(sizes[:0]) },

@@ -16,8 +16,8 @@ func (r *removals) begin() (end func()) {
 	return func() { r.ended.Add(1) }
 }
 
-// ReplicaSize is the size of a replica's log.
-type ReplicaSize struct {
+// LogSize is the size of a replica's log.
+type LogSize struct {
 	ID    fsm.PartitionID
 	Bytes int64
 }
@@ -25,11 +25,11 @@ type ReplicaSize struct {
 // Usage returns the space of the online directories, and appends the size of each replica in them to sizes. FileSystem is
 // only the device number. ok is false if a log was removed meanwhile, because a disk that was just relieved would still
 // look full.
-func (m *Manager) Usage(sizes []ReplicaSize) (dirs []*controllerv1.DirectoryUsage, _ []ReplicaSize, ok bool) {
+func (m *Manager) Usage(sizes []LogSize) (dirs []*controllerv1.DirectoryUsage, _ []LogSize, ok bool) {
 	ended := m.removals.ended.Load()
 	for _, p := range m.openPartitions() {
 		if p.dir.err() == nil {
-			sizes = append(sizes, ReplicaSize{p.id, p.log.SizeBytes()})
+			sizes = append(sizes, LogSize{p.id, p.log.SizeBytes()})
 		}
 	}
 	for _, d := range m.online() {
