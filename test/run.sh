@@ -142,6 +142,9 @@ suite() {
 		TAGS= verbose 120m TestGrowth ./test/bench/growth -sizes "${SIZES:-1000,10000,50000}" -measure "${MEASURE:-}" \
 			-records "${RECORDS:-0,1}" -page "$(report_file)"
 		;;
+	bench/fleet) ## start 1,000 simulated brokers together and 5 ms apart, and time until all are unfenced (SKIFF_BIN; needs Linux)
+		go test -run '^$' -bench Start -benchtime 1x -count 3 ./test/bench/fleet
+		;;
 	bench/transactions) ## compare small transactions with Apache Kafka (the variables of brokers; needs java and mvn)
 		compare_brokers transactions
 		;;

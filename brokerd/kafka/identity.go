@@ -65,7 +65,7 @@ const authenticatingMin, authenticatingMax = 16, 4096
 // secureListeners sets up Config.Security.
 func (s *Server) secureListeners() {
 	size := min(max(s.limits.ConnectionsMax/4, authenticatingMin), authenticatingMax)
-	s.authenticating = connlimit.NewQueue(size, size/8)
+	s.authenticating = connlimit.NewQueue(connlimit.Limits{Total: size, Reserved: size / 8})
 	if s.audit = access.NewAudit(s.logger); s.config.Authorizer != nil {
 		s.audit = s.config.Authorizer.Audit()
 	}

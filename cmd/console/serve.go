@@ -39,7 +39,7 @@ func (c *Console) Serve(ctx context.Context, listener net.Listener, access Acces
 		return err
 	}
 	access.Logger = cmp.Or(access.Logger, hclog.NewNullLogger())
-	strangers := strangers{connlimit.NewQueue(strangersMax, 0)}
+	strangers := strangers{connlimit.NewQueue(connlimit.Limits{Total: strangersMax})}
 	gate, err := c.gate(access, strangers.admit)
 	if err != nil {
 		return err

@@ -19,7 +19,9 @@ const waitingMax = 64
 // its handler runs.
 type connLimiter struct{ waiting *connlimit.Queue }
 
-func newConnLimiter() *connLimiter { return &connLimiter{waiting: connlimit.NewQueue(waitingMax, 0)} }
+func newConnLimiter() *connLimiter {
+	return &connLimiter{waiting: connlimit.NewQueue(connlimit.Limits{Total: waitingMax})}
+}
 
 // connKey is the key of a request's connection in its context.
 type connKey struct{}

@@ -15,39 +15,65 @@ import (
 // fairShare is the number of waiting connections above which an address is the first to lose one.
 const fairShare = 16
 
+// Limits are the numbers of waiting connections above which a Queue drops one.
+type Limits struct {
+	Total int
+	// Reserved is the part of Total that is for known addresses only.
+	Reserved int
+	// PerHost applies to one address; 0 means no such limit.
+	PerHost int
+}
+
 // Queue holds the waiting connections of one server, oldest first. It is safe for concurrent use.
 type Queue struct {
-	max, reserved int
+	limits Limits
 
+	// mu guards the following.
 	mu      sync.Mutex
-	waiting []waiter // guarded by mu; at most max
+	waiting []waiter
+	hosts   map[string]*host
+	// unknown counts the waiters that are not known.
+	unknown int
 }
 
 type waiter struct {
 	conn  net.Conn
-	host  string
+	host  *host
 	known bool
 }
 
-// NewQueue returns a queue with size slots, of which reserved are for known addresses only.
-func NewQueue(size, reserved int) *Queue { return &Queue{max: size, reserved: reserved} }
+// host counts the waiting connections of one address.
+type host struct {
+	name    string
+	waiting int
+}
+
+// NewQueue returns an empty queue.
+func NewQueue(limits Limits) *Queue {
+	return &Queue{limits: limits, hosts: map[string]*host{}}
+}
 
 // Add enqueues a new connection. If the queue overflows, Add returns a connection that the caller must close. Set known
 // if the server is already serving this address on another connection.
 func (q *Queue) Add(conn net.Conn, known bool) (dropped net.Conn) {
+	name := Host(conn.RemoteAddr())
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waiting = append(q.waiting, waiter{conn: conn, host: Host(conn.RemoteAddr()), known: known})
-	unknown := 0
-	for _, w := range q.waiting {
-		if !w.known {
-			unknown++
-		}
+	if q.hosts[name] == nil {
+		q.hosts[name] = &host{name: name}
+	}
+	from := q.hosts[name]
+	from.waiting++
+	q.waiting = append(q.waiting, waiter{conn: conn, host: from, known: known})
+	if !known {
+		q.unknown++
 	}
 	switch {
-	case unknown > q.max-q.reserved:
+	case q.limits.PerHost > 0 && from.waiting > q.limits.PerHost:
+		return q.drop(func(w waiter) bool { return w.host == from })
+	case q.unknown > q.limits.Total-q.limits.Reserved:
 		return q.drop(func(w waiter) bool { return !w.known })
-	case len(q.waiting) > q.max:
+	case len(q.waiting) > q.limits.Total:
 		return q.drop(func(waiter) bool { return true })
 	}
 	return nil
@@ -56,19 +82,14 @@ func (q *Queue) Add(conn net.Conn, known bool) (dropped net.Conn) {
 // drop removes the oldest connection of the address that has the most. If no address exceeds fairShare, it removes the
 // oldest overall.
 func (q *Queue) drop(eligible func(waiter) bool) net.Conn {
-	counts := make(map[string]int)
-	greedy, most := "", fairShare
-	for _, w := range q.waiting {
-		if !eligible(w) {
-			continue
-		}
-		if counts[w.host]++; counts[w.host] > most {
-			greedy, most = w.host, counts[w.host]
+	oldest, most := 0, 0
+	for i, w := range q.waiting {
+		if n := max(w.host.waiting, fairShare); n > most && eligible(w) {
+			oldest, most = i, n
 		}
 	}
-	i := slices.IndexFunc(q.waiting, func(w waiter) bool { return eligible(w) && (greedy == "" || w.host == greedy) })
-	conn := q.waiting[i].conn
-	q.waiting = slices.Delete(q.waiting, i, i+1)
+	conn := q.waiting[oldest].conn
+	q.removeAt(oldest)
 	return conn
 }
 
@@ -77,7 +98,18 @@ func (q *Queue) Remove(conn net.Conn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if i := slices.IndexFunc(q.waiting, func(w waiter) bool { return w.conn == conn }); i >= 0 {
-		q.waiting = slices.Delete(q.waiting, i, i+1)
+		q.removeAt(i)
+	}
+}
+
+func (q *Queue) removeAt(i int) {
+	w := q.waiting[i]
+	q.waiting = slices.Delete(q.waiting, i, i+1)
+	if w.host.waiting--; w.host.waiting == 0 {
+		delete(q.hosts, w.host.name)
+	}
+	if !w.known {
+		q.unknown--
 	}
 }
 

@@ -22,7 +22,7 @@ func from(host string, port int) *conn {
 
 // A flood must displace neither other addresses nor the newest connection.
 func TestAFloodGivesUpItsOwnConnections(t *testing.T) {
-	q := NewQueue(64, 8)
+	q := NewQueue(Limits{Total: 64, Reserved: 8})
 	var others []net.Conn
 	for i := range 3 {
 		c := from("10.0.0.2", i)
@@ -53,7 +53,7 @@ func TestAFloodGivesUpItsOwnConnections(t *testing.T) {
 
 // The reserve must hold even if every unknown connection comes from a different address.
 func TestKnownAddressesHaveReservedPlaces(t *testing.T) {
-	q := NewQueue(64, 8)
+	q := NewQueue(Limits{Total: 64, Reserved: 8})
 	for i := range 1000 {
 		q.Add(from(fmt.Sprintf("10.0.%d.%d", i/256, i%256), 1), false)
 	}
@@ -67,6 +67,28 @@ func TestKnownAddressesHaveReservedPlaces(t *testing.T) {
 	}
 	if dropped := q.Add(from("10.1.0.1", 9), true); dropped == nil || dropped.RemoteAddr().String() == "10.1.0.1:0" {
 		t.Errorf("%v was dropped, want the oldest unknown connection", dropped)
+	}
+}
+
+func TestOneAddressCannotFillTheQueue(t *testing.T) {
+	q := NewQueue(Limits{Total: 64, PerHost: 4})
+	q.Add(from("10.0.0.2", 1), false)
+	var flood []net.Conn
+	for i := range 100 {
+		flood = append(flood, from("10.0.0.1", i))
+		want := net.Conn(nil)
+		if i >= 4 {
+			want = flood[i-4]
+		}
+		if got := q.Add(flood[i], i%2 == 0); got != want {
+			t.Fatalf("connection %d: %v was dropped, want %v", i, got, want)
+		}
+	}
+	for _, c := range flood {
+		q.Remove(c)
+	}
+	if q.Len() != 1 || len(q.hosts) != 1 || q.unknown != 1 {
+		t.Errorf("%d connections, %d hosts and %d unknown connections are left, want 1 of each", q.Len(), len(q.hosts), q.unknown)
 	}
 }
 

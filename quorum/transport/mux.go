@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// waitingMax limits the connections that have not yet completed a Raft handshake or made a gRPC call. Legitimate
-	// connections leave that state within milliseconds, so a higher number indicates a flood.
-	waitingMax = 256
+	// waitingMax limits the connections that have not yet completed a Raft handshake or made a gRPC call. It has
+	// room for all brokers of a large cluster, because they can start at the same moment (ADR 0144).
+	waitingMax = 2048
 	// waitingReserved is the part of waitingMax that is reserved for hosts that already have a connection in use.
 	waitingReserved = 32
-	// connectionsPerHostMax limits the connections in use from one host. A broker needs one.
+	// connectionsPerHostMax limits the connections in use from one host, and also its waiting ones. A broker needs one.
 	connectionsPerHostMax = 512
 	// acceptRetryMax bounds the pause after a failed Accept (too many open files).
 	acceptRetryMax = time.Second
@@ -34,9 +34,12 @@ const (
 type Mux struct {
 	listener net.Listener
 	logger   hclog.Logger
-	waiting  *connlimit.Queue
 	tls      *tlsfiles.Store // nil without TLS
 	audit    *access.Audit
+
+	// A connection is in waiting until it is in use. If it is still restricted after its TLS handshake, it moves to
+	// restricted.
+	waiting, restricted *connlimit.Queue
 
 	grpc  atomic.Pointer[subListener]
 	raft  atomic.Pointer[func(net.Conn) error]
@@ -57,11 +60,12 @@ type Mux struct {
 func NewMux(listener net.Listener, logger hclog.Logger) *Mux {
 	return &Mux{
 		listener: listener, logger: logger,
-		limited: loglimit.New(logger, loglimit.DefaultInterval),
-		waiting: connlimit.NewQueue(waitingMax, waitingReserved),
-		closed:  make(chan struct{}),
-		conns:   make(map[*muxConn]struct{}),
-		inUse:   make(map[string]int),
+		limited:    loglimit.New(logger, loglimit.DefaultInterval),
+		waiting:    connlimit.NewQueue(connlimit.Limits{Total: waitingMax, Reserved: waitingReserved, PerHost: connectionsPerHostMax}),
+		restricted: connlimit.NewQueue(connlimit.Limits{Total: restrictedMax, Reserved: waitingReserved}),
+		closed:     make(chan struct{}),
+		conns:      make(map[*muxConn]struct{}),
+		inUse:      make(map[string]int),
 	}
 }
 
@@ -116,21 +120,31 @@ func (m *Mux) wait(d time.Duration) bool {
 	}
 }
 
-// startRouting routes conn on a new goroutine. If too many connections are unused, it closes an old one.
+// startRouting routes conn on a new goroutine.
 func (m *Mux) startRouting(conn net.Conn) {
-	tracked, known := m.track(conn)
+	tracked := m.track(conn)
 	if tracked == nil {
 		conn.Close()
 		return
 	}
-	if old := m.waiting.Add(tracked, known); old != nil {
-		old.Close()
-		m.limited.Warn("too many unused connections, closed an old one", "address", old.RemoteAddr().String())
-	}
+	m.enqueue(m.waiting, tracked)
 	go func() {
 		defer m.wg.Done()
 		m.route(tracked)
 	}()
+}
+
+// enqueue adds conn to q. If q is full, it closes an old connection.
+func (m *Mux) enqueue(q *connlimit.Queue, conn *muxConn) {
+	if old := q.Add(conn, conn.known); old != nil {
+		old.Close()
+		m.limited.Warn("too many unused connections, closed an old one", "address", old.RemoteAddr().String())
+	}
+}
+
+func (m *Mux) dequeue(conn *muxConn) {
+	m.waiting.Remove(conn)
+	m.restricted.Remove(conn)
 }
 
 // route reads the first bytes and hands the connection over, or closes it.
@@ -230,22 +244,23 @@ func (m *Mux) isClosed() bool {
 	}
 }
 
-// track registers conn, or returns nil if the Mux is closed. known reports whether the host already has a connection in
-// use. wg.Add happens under mu so that it cannot race with the Wait in Close.
-func (m *Mux) track(conn net.Conn) (tracked *muxConn, known bool) {
-	tracked = &muxConn{Conn: conn, mux: m, host: connlimit.Host(conn.RemoteAddr())}
+// track registers conn, or returns nil if the Mux is closed. wg.Add happens under mu so that it cannot race with the
+// Wait in Close.
+func (m *Mux) track(conn net.Conn) *muxConn {
+	tracked := &muxConn{Conn: conn, mux: m, host: connlimit.Host(conn.RemoteAddr())}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.conns == nil {
-		return nil, false
+		return nil
 	}
 	m.conns[tracked] = struct{}{}
 	m.wg.Add(1)
-	return tracked, m.inUse[tracked.host] > 0
+	tracked.known = m.inUse[tracked.host] > 0
+	return tracked
 }
 
 func (m *Mux) untrack(conn *muxConn) {
-	m.waiting.Remove(conn)
+	m.dequeue(conn)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.conns, conn)

@@ -135,7 +135,7 @@ func TestMuxClosesWhatItGaveAway(t *testing.T) {
 // Above the limit, an old connection is closed at once. The others time out.
 func TestFloodOfSilentConnectionsIsBounded(t *testing.T) {
 	m := serveMux(t)
-	for range waitingMax {
+	for range connectionsPerHostMax {
 		m.dial(t)
 	}
 	deadline := time.Now().Add(20 * time.Second)
@@ -147,8 +147,8 @@ func TestFloodOfSilentConnectionsIsBounded(t *testing.T) {
 		c.SetReadDeadline(time.Now().Add(50 * time.Millisecond)) //nolint:errcheck // a socket
 		c.Read(make([]byte, 1))                                  //nolint:errcheck // it is closed, or it is pending
 	}
-	if n := m.waiting.Len(); n > waitingMax {
-		t.Errorf("%d connections wait, at most %d may", n, waitingMax)
+	if n := m.waiting.Len(); n > connectionsPerHostMax {
+		t.Errorf("%d connections wait, at most %d may", n, connectionsPerHostMax)
 	}
 }
 

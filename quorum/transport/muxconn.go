@@ -14,9 +14,10 @@ import (
 // muxConn is an accepted connection. It replays the bytes that were read to detect its protocol.
 type muxConn struct {
 	net.Conn
-	mux  *Mux
-	host string
-	head []byte // bytes read by sniff and not yet read again; owned by the reader
+	mux   *Mux
+	host  string
+	known bool   // the host had a connection in use when this one was accepted
+	head  []byte // bytes read by sniff and not yet read again; owned by the reader
 
 	used    bool        // counted in the mux's inUse; guarded by the mux's mu
 	counted atomic.Bool // set by the first request, so that later ones skip the mux's lock
@@ -64,7 +65,7 @@ func (c *muxConn) Read(p []byte) (int, error) {
 	}
 	n, err := c.Conn.Read(p)
 	if c.restricted() {
-		if c.received += n; c.received > restrictedBytesMax {
+		if c.received += n; c.received > restrictedBytesMax || c.received > handshakeBytesMax && c.secure.Load() == nil {
 			c.mux.limited.Warn("closed a connection that sent too much", "address", c.RemoteAddr().String(), "error", errRestricted)
 			return 0, errRestricted
 		}
@@ -83,7 +84,7 @@ func (c *muxConn) use() {
 	if c.counted.Swap(true) {
 		return
 	}
-	c.mux.waiting.Remove(c)
+	c.mux.dequeue(c)
 	if !c.mux.use(c) {
 		c.mux.limited.Warn("too many connections from one host, closed the newest", "address", c.RemoteAddr().String())
 		c.Close()

@@ -16,9 +16,13 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
-// With controller.tls=required, these limits apply to a connection unless it comes from a node or a super user. At most
-// waitingMax such connections are open, so together they can make the node buffer 64 MiB (I20).
+// With controller.tls=required, these limits apply to a connection unless it comes from a node or a super user. So the
+// connections in their handshake can make the node buffer 64 MiB, and so can those after it (I20).
 const (
+	// handshakeBytesMax applies to each of waitingMax connections. A chain of four large certificates has about 8 KiB.
+	handshakeBytesMax = 32 << 10
+
+	restrictedMax      = 256
 	restrictedBytesMax = 256 << 10
 	restrictedCallsMax = 32
 )
@@ -73,6 +77,9 @@ func (m *Mux) routeTLS(conn *muxConn) {
 	}
 	if m.isTrusted(secure.Peer) {
 		conn.use() // its first message may exceed restrictedBytesMax
+	} else if conn.restricted() {
+		m.waiting.Remove(conn)
+		m.enqueue(m.restricted, conn)
 	}
 	switch secure.ConnectionState().NegotiatedProtocol {
 	case tlsfiles.ProtocolRaft:

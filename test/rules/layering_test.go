@@ -125,6 +125,7 @@ var layers = []string{
 	"test/sim",
 	"test/records",
 	"test/harness",
+	"test/bench/fleet",
 	"test/bench/growth",
 	"test/transactions",
 	"test/crash",
