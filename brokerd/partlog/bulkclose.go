@@ -130,6 +130,9 @@ func (l *closingLog) writeFiles() error {
 			}
 		}
 	}
+	if err := l.dropJournalMark(); err != nil {
+		return err
+	}
 	if !l.tiny() {
 		if err := l.writeState(); err != nil {
 			return err

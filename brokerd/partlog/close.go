@@ -72,7 +72,7 @@ func (l *Log) flushAndMarkClean() error {
 		l.flushed.Store(l.next)
 	}
 	l.end.Store(l.next)
-	if err := l.saveAll(); err != nil {
+	if err := errors.Join(l.dropJournalMark(), l.saveAll()); err != nil {
 		return fmt.Errorf("close %s: %w", l.dir, err)
 	}
 	// Set closed before releasing l.writer, so that no append follows the clean mark.

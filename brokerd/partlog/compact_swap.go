@@ -94,6 +94,9 @@ func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 	if err := errors.Join(l.writable(), c.logChanged()); err != nil {
 		return err
 	}
+	if err := l.leaveJournal(); err != nil {
+		return err
+	}
 	// A snapshot from before a removed marker can have its transaction open, and a replay would never end it. The
 	// directory sync below makes the deletion durable before the commit point.
 	if r.removedMarker != NoOffset {

@@ -22,12 +22,14 @@
 // After a crash, Open verifies everything from the recovery point on and truncates at the first invalid batch. It
 // loads the state below that point from files (resume.go).
 //
+// A [Journal] can make records above the flushed offset durable; see [Log.DurableOffset].
+//
 // Batches cover the offsets from start to end without gaps, even after compaction (I16).
 //
 // A full disk does not fail a log. Appends return ErrNoSpace, and everything that frees space still works (nospace.go).
 //
 // A consumer's read can return a part of a segment file instead of a copy (region.go). Those bytes never change (sent.go).
-// So code that shortens or overwrites a segment must check the file's mark first.
+// So code that shortens or overwrites a segment must check the file's mark first. It must also call Log.leaveJournal.
 //
 // # Transactions
 //
@@ -48,6 +50,8 @@
 //	leader-epochs         the first offset of each leader epoch                 epochs.go
 //	cleaned               the progress of compaction                            compact_swap.go
 //	cleaning              the end of an unfinished compaction                   compact_floor.go
+//	journal-ID-SERIAL     the journal may have records that the segments lack   journal_mark.go
+//	complete              the log has every record that was confirmed           complete.go
 //	000.log               a sealed segment with offsets 0 to 499                segment.go
 //	000.index             offset -> file position                               index.go
 //	000.timeindex         timestamp -> offset                                   index.go

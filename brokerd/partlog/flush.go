@@ -109,6 +109,9 @@ func (l *Log) flush() error {
 	}
 	l.flushed.Store(target)
 	l.writer.lock()
+	if active := v.active(); l.mark != nil && !active.fresh {
+		l.mark.advance(active, sizes[len(sizes)-1], target)
+	}
 	if l.opts.Flush == FlushBatch && l.failure.Load() == nil {
 		l.end.Store(target)
 	}

@@ -38,6 +38,8 @@ type Log struct {
 	end atomic.Int64
 	// flushed is FlushedOffset. It changes only under disk.
 	flushed atomic.Int64
+	// journaled is the offset below which the journal has all records that are not flushed, or 0.
+	journaled atomic.Int64
 	// undecided is the state behind LastStableOffset. It changes only under writer.
 	undecided atomic.Pointer[undecided]
 	// generation is a sequence lock. It is odd while a truncation or compaction changes existing data. A reader retries
@@ -55,6 +57,11 @@ type Log struct {
 	untouched atomic.Bool
 	// unmarkable is true if the file system cannot store the marks of sent.go. Reads then return no regions.
 	unmarkable atomic.Bool
+	// complete is Complete. It changes only under disk.
+	complete atomic.Bool
+
+	// mark is nil unless the log may use a journal. It changes only under both disk and writer.
+	mark *journalMark
 
 	// next is the offset of the next batch. writer guards next, blank, producers and snapshot.
 	next int64
@@ -100,7 +107,7 @@ func (l *Log) StartOffset() int64 { return l.view.Load().start }
 // only once they are on disk.
 func (l *Log) EndOffset() int64 { return l.end.Load() }
 
-// FlushedOffset returns the offset below which all records are known to be on disk.
+// FlushedOffset returns the offset below which the segments are known to be on disk. See also DurableOffset.
 func (l *Log) FlushedOffset() int64 { return l.flushed.Load() }
 
 // SizeBytes returns the total size of the segments.

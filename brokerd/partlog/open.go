@@ -33,7 +33,7 @@ func Open(dir string, opts Options) (*Log, error) {
 	return l, nil
 }
 
-// prepareDir creates the directory if necessary, deletes temporary files, and returns the names of the other files.
+// prepareDir creates the directory if necessary, handles temporary files and marks, and returns the other names.
 func (l *Log) prepareDir() ([]string, error) {
 	fsys := l.opts.FS
 	names, err := fsys.ReadDir(l.dir)
@@ -43,13 +43,17 @@ func (l *Log) prepareDir() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	kept := names[:0]
-	for _, name := range names {
-		if !strings.HasSuffix(name, tmpSuffix) {
+	var kept []string
+	for _, name := range l.readCompleteMark(names) {
+		switch {
+		case strings.HasSuffix(name, tmpSuffix):
+			err = removeFile(fsys, filepath.Join(l.dir, name))
+		case strings.HasPrefix(name, journalMarkPrefix):
+			err = l.removeOldJournalMark(name)
+		default:
 			kept = append(kept, name)
-			continue
 		}
-		if err := removeFile(fsys, filepath.Join(l.dir, name)); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}

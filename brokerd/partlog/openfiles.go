@@ -166,6 +166,16 @@ func (h *handle) acquire() (File, error) {
 	return h.install(opened)
 }
 
+// with runs use on the open file.
+func (h *handle) with(use func(File) error) error {
+	file, err := h.acquire()
+	if err != nil {
+		return err
+	}
+	defer h.release()
+	return use(file)
+}
+
 // acquireLocked returns the file and adds a reference. It returns nil if the file is not open.
 func (h *handle) acquireLocked() (File, error) {
 	if h.dropped {

@@ -55,6 +55,8 @@ type Options struct {
 	Now func() time.Time
 	// Files limits the open files of all logs that share it. The default is one budget for the process.
 	Files *FileBudget
+	// Journal is the journal of the log directory. Open uses it to check that the log's entries were replayed.
+	Journal *Journal
 }
 
 func (o Options) withDefaults() Options {

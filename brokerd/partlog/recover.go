@@ -211,6 +211,9 @@ func (r *recovery) cut(bad int, position int64, reason error) error {
 	report := &r.log.recovered
 	s := r.segments[bad]
 	report.CutAt, report.Reason, report.LostTo = r.end, reason.Error(), r.lostTo(bad, position)
+	if err := r.log.removeCompleteMarkAfterLoss(); err != nil {
+		return err
+	}
 	report.CutBytes = s.size.Load() - position
 	gone := r.segments[bad+1:]
 	if s.base != r.end && position == 0 {
@@ -305,6 +308,9 @@ func (r *recovery) finish() error {
 	}
 	if r.end >= start || len(r.segments) == 0 {
 		l.recovered.lostTail(max(r.end, start), r.meta.recoveryPoint)
+	}
+	if err := l.removeCompleteMarkAfterLoss(); err != nil {
+		return err
 	}
 	if len(r.segments) == 0 || r.end < start {
 		return r.finishEmpty(start)

@@ -22,6 +22,9 @@ type Recovered struct {
 	LostTo int64
 	// Repaired lists the files that were missing or damaged and have been rebuilt.
 	Repaired []string
+	// JournalMissing is true if the log was using a journal that is missing or damaged now. After a power cut, the log may
+	// lack durable records.
+	JournalMissing bool
 }
 
 func (r *Recovered) repaired(name string) {

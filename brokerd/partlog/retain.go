@@ -149,6 +149,9 @@ func (l *Log) rollExpired(v *view, end int64) (int, error) {
 func (l *Log) deleteOldest(n int) (int, error) {
 	v := l.view.Load()
 	n = min(n, len(v.segments)-1)
+	if err := l.leaveJournal(); err != nil {
+		return 0, err
+	}
 	if err := l.moveStart(v.segments[n].base); err != nil {
 		return 0, err
 	}

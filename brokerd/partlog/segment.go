@@ -155,12 +155,7 @@ func (s *segment) withFile(use func(File) error) error {
 	if s.size.Load() == 0 && s.log.missing() {
 		return nil
 	}
-	file, err := s.log.acquire()
-	if err != nil {
-		return err
-	}
-	defer s.log.release()
-	return use(file)
+	return s.log.with(use)
 }
 
 // close closes the segment's files. Reads in progress can finish.

@@ -1,6 +1,7 @@
 package partlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,10 +23,11 @@ func (l *Log) TruncateTo(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: truncate to %d", ErrOffsetOutOfRange, offset)
 	}
-	defer l.exclusive()()
-	if err := l.writable(); err != nil {
+	release, err := l.beginTruncation()
+	if err != nil {
 		return err
 	}
+	defer release()
 	v := l.view.Load()
 	if offset >= l.next {
 		return nil
@@ -69,10 +71,11 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: start at %d", ErrOffsetOutOfRange, offset)
 	}
-	defer l.exclusive()()
-	if err := l.writable(); err != nil {
+	release, err := l.beginTruncation()
+	if err != nil {
 		return err
 	}
+	defer release()
 	if l.blank {
 		// startOver needs partition.meta. Without space for it the log stays blank and usable.
 		if err := l.createFiles(); err != nil {
@@ -91,6 +94,22 @@ func (l *Log) exclusive() (release func()) {
 		l.writer.unlock()
 		l.disk.unlock()
 	}
+}
+
+// beginTruncation is like exclusive, and also leaves the journal and checks that the log is writable. After an error it
+// holds no lock.
+func (l *Log) beginTruncation() (release func(), err error) {
+	l.disk.lock()
+	err = l.leaveJournal()
+	l.writer.lock()
+	release = func() {
+		l.writer.unlock()
+		l.disk.unlock()
+	}
+	if err = cmp.Or(err, l.writable()); err != nil {
+		release()
+	}
+	return release, err
 }
 
 // runTruncation runs a truncation and makes concurrent readers retry. Any error fails the log, because the files may be
@@ -171,6 +190,7 @@ func (l *Log) publish(v *view, end int64) {
 	l.untouched.Store(false)
 	l.next = end
 	l.end.Store(end)
+	l.journaled.Store(0)
 	l.flushed.Store(min(l.flushed.Load(), end))
 	l.view.Store(v)
 }

@@ -17,6 +17,9 @@ import (
 // ErrPowerCut is what every operation returns once the power is off.
 var ErrPowerCut = errors.New("partlogtest: power cut")
 
+// sector is the size of the unit that a disk writes.
+const sector = 512
+
 // Op describes a modifying operation for Hook.
 type Op struct {
 	// Kind is one of create, write, truncate, sync, rename, remove, syncdir,
@@ -123,17 +126,24 @@ func (c *CrashFS) Kill() *CrashFS {
 
 // PowerCut returns the disk after a power cut that loses all unsynced changes.
 func (c *CrashFS) PowerCut() *CrashFS {
-	return c.after(func(int) int { return 0 }, nil)
+	return c.after(func(int) int { return 0 }, func(n *inode) []byte { return slices.Clone(n.durable) })
 }
 
 // TornPowerCut returns the disk after a power cut that loses a random part of the unsynced changes. The last surviving
 // write is torn.
 func (c *CrashFS) TornPowerCut(rnd *rand.Rand) *CrashFS {
-	return c.after(func(n int) int { return rnd.IntN(n + 1) }, rnd)
+	return c.after(func(n int) int { return rnd.IntN(n + 1) }, func(n *inode) []byte { return n.tornPrefix(rnd) })
 }
 
-// after returns the disk after a power cut. If a file or directory has n pending changes, the first keep(n) survive.
-func (c *CrashFS) after(keep func(n int) int, tear *rand.Rand) *CrashFS {
+// ScatteredPowerCut returns the disk after a power cut that keeps a random subset of the sectors of the unsynced writes. The
+// other sectors have their old content.
+func (c *CrashFS) ScatteredPowerCut(rnd *rand.Rand) *CrashFS {
+	return c.after(func(n int) int { return rnd.IntN(n + 1) }, func(n *inode) []byte { return n.someSectors(rnd) })
+}
+
+// after returns the disk after a power cut. If a directory has n pending changes, the first keep(n) survive. content
+// returns what is left of a file.
+func (c *CrashFS) after(keep func(n int) int, content func(*inode) []byte) *CrashFS {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next := New()
@@ -154,7 +164,8 @@ func (c *CrashFS) after(keep func(n int) int, tear *rand.Rand) *CrashFS {
 		for _, name := range slices.Sorted(maps.Keys(names)) {
 			node := names[name]
 			if moved[node] == nil {
-				moved[node] = node.after(keep, tear)
+				data := content(node)
+				moved[node] = &inode{data: data, durable: slices.Clone(data), modified: node.modified}
 			}
 			fresh.names[name] = moved[node]
 		}
@@ -164,28 +175,44 @@ func (c *CrashFS) after(keep func(n int) int, tear *rand.Rand) *CrashFS {
 	return next
 }
 
-func (n *inode) after(keep func(int) int, tear *rand.Rand) *inode {
-	data := append([]byte(nil), n.durable...)
-	kept := keep(len(n.pending))
+func (n *inode) tornPrefix(rnd *rand.Rand) []byte {
+	data := slices.Clone(n.durable)
+	kept := rnd.IntN(len(n.pending) + 1)
 	for i, change := range n.pending[:kept] {
-		if tear != nil && i == kept-1 && len(change.data) > 0 {
-			change.data = torn(change.data, tear)
+		if i == kept-1 && len(change.data) > 0 {
+			change.data = torn(change.data, rnd)
 		}
 		data = change.apply(data)
 	}
-	return &inode{data: data, durable: append([]byte(nil), data...), modified: n.modified}
+	return data
+}
+
+func (n *inode) someSectors(rnd *rand.Rand) []byte {
+	data := slices.Clone(n.durable)
+	for _, ch := range n.pending {
+		if ch.data == nil && rnd.IntN(2) == 0 {
+			data = ch.apply(data)
+		}
+		for at, rest := ch.at, ch.data; len(rest) > 0; {
+			size := min(int64(len(rest)), sector-at%sector)
+			if rnd.IntN(2) == 0 {
+				data = change{at, rest[:size]}.apply(data)
+			}
+			at, rest = at+size, rest[size:]
+		}
+	}
+	return data
 }
 
 // torn simulates an interrupted write: the data is shortened or partly replaced with zeros.
 func torn(data []byte, rnd *rand.Rand) []byte {
 	data = append([]byte(nil), data...)
-	const block = 512
 	switch rnd.IntN(3) {
 	case 0:
 		return data[:rnd.IntN(len(data)+1)]
 	case 1:
-		at := rnd.IntN(len(data)) / block * block
-		clear(data[at:min(at+block, len(data))])
+		at := rnd.IntN(len(data)) / sector * sector
+		clear(data[at:min(at+sector, len(data))])
 	case 2:
 		clear(data[rnd.IntN(len(data)):])
 	}

@@ -1,0 +1,179 @@
+package partlog
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/skiffmq/skiff/internal/disk"
+)
+
+// The journal's file has two halves of the same size (docs/internals/formats/journal.md):
+//
+//	| header | header | frame | frame | ...        | header | header | frame | ...        |
+//
+// Each part begins at a multiple of journalBlock, so a torn write cannot damage an earlier one.
+const (
+	journalMagic       = "SKJN"
+	journalBlock       = 4096
+	journalHeaderBytes = 32
+	// JournalBytesMin is the smallest size of a journal: each half has its two headers and one block for frames.
+	JournalBytesMin = 2 * 3 * journalBlock
+	// fillBytes is how much Create writes between two fsyncs, so that it delays the fsyncs of logs only briefly.
+	fillBytes = 4 << 20
+)
+
+// journalFile is the open file of a journal.
+type journalFile struct {
+	File
+	// id is random, and is part of each journal mark.
+	id   uint64
+	size int64
+}
+
+// journalHalf is one half of the file. Journal.writing guards it, except that a checkpoint reads logs of the older half.
+type journalHalf struct {
+	// start and end are positions in the file. next is the position of the next frame.
+	start, end, next int64
+	// generation orders the halves.
+	generation uint64
+	// salt is random, and is part of each frame. So a new salt cancels all frames, and a producer cannot forge a frame
+	// inside a record.
+	salt uint64
+	// tornCopy is the copy of the header that is written first, because the other one is valid.
+	tornCopy int64
+	// logs has the logs with entries.
+	logs map[*Log]struct{}
+}
+
+func (f *journalFile) halves() [2]*journalHalf {
+	middle := f.size / 2
+	return [2]*journalHalf{{start: 0, end: middle, next: middle}, {start: middle, end: f.size, next: f.size}}
+}
+
+func (h *journalHalf) firstFrame() int64 { return h.start + 2*journalBlock }
+
+func (h *journalHalf) empty() bool { return h.next == h.firstFrame() }
+
+// room returns the size limit of the next frame.
+func (h *journalHalf) room() int64 { return min(h.end-h.next, frameBytesMax) }
+
+// free cancels the frames of a half. It writes the two copies of the header one after the other, so that one is always
+// valid. After ErrNoSpace the half stays full.
+func (f *journalFile) free(h *journalHalf, generation uint64) error {
+	salt, be := randomID(), binary.BigEndian
+	body := be.AppendUint64(be.AppendUint64(be.AppendUint64(be.AppendUint64(nil, f.id), uint64(f.size)), generation), salt)
+	block := make([]byte, journalBlock)
+	copy(block, sealEnvelope(journalMagic, body))
+	h.next, h.logs = h.end, nil
+	for _, i := range [...]int64{h.tornCopy, 1 - h.tornCopy} {
+		if _, err := f.WriteAt(block, h.start+i*journalBlock); err != nil {
+			h.tornCopy = i
+			return noSpace(err)
+		}
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+	h.next, h.generation, h.salt, h.logs = h.firstFrame(), generation, salt, map[*Log]struct{}{}
+	return nil
+}
+
+// readHeader reads the header of a half, and the id of the file. If both copies are valid, it takes the newer one.
+func (f *journalFile) readHeader(h *journalHalf) error {
+	var invalid [2]error
+	for i := range int64(2) {
+		raw := make([]byte, disk.SealBytes+journalHeaderBytes)
+		if err := readFull(f, raw, h.start+i*journalBlock); err != nil {
+			return err
+		}
+		invalid[i] = f.decodeHeader(h, raw)
+		if errors.Is(invalid[i], ErrUnsupportedVersion) {
+			return invalid[i]
+		} else if invalid[i] != nil {
+			h.tornCopy = i
+		}
+	}
+	if invalid[0] != nil && invalid[1] != nil {
+		return fmt.Errorf("header at byte %d: %w", h.start, invalid[0])
+	}
+	return nil
+}
+
+func (f *journalFile) decodeHeader(h *journalHalf, raw []byte) error {
+	_, body, err := openEnvelope(journalMagic, raw)
+	if err != nil {
+		return err
+	}
+	be := binary.BigEndian
+	if size := int64(be.Uint64(body[8:])); size != f.size {
+		return fmt.Errorf("%w: the file has %d bytes, want %d", disk.ErrDamaged, f.size, size)
+	}
+	if generation := be.Uint64(body[16:]); generation >= h.generation {
+		f.id, h.generation, h.salt = be.Uint64(body), generation, be.Uint64(body[24:])
+	}
+	return nil
+}
+
+// Create gives the journal a file of about the given size, at least JournalBytesMin. It takes as long as writing that much.
+// After an error, for example ErrNoSpace, the journal still has no file, and Create can be called again. Calls must not
+// overlap with each other or with Close.
+//
+// The file is filled with zeros once. Later writes then change no metadata, which would cost a second disk write each.
+func (j *Journal) Create(ctx context.Context, bytes int64) error {
+	fsys, name := j.opts.FS, filepath.Join(j.opts.Dir, JournalName)
+	file, err := fsys.Open(name+tmpSuffix, true)
+	if err != nil {
+		return fmt.Errorf("create %s: %w", name, noSpace(err))
+	}
+	f := &journalFile{File: file, id: randomID(), size: max(bytes, JournalBytesMin) / (2 * journalBlock) * (2 * journalBlock)}
+	halves := f.halves()
+	err = f.fill(ctx)
+	for i, h := range halves {
+		if err == nil {
+			err = f.free(h, uint64(i))
+		}
+	}
+	if err == nil {
+		err = fsys.Rename(name+tmpSuffix, name)
+	}
+	if err == nil {
+		err = fsys.SyncDir(j.opts.Dir)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("create %s: %w", name, noSpace(err)), f.Close(), removeFile(fsys, name+tmpSuffix))
+	}
+	j.use(f, halves)
+	return nil
+}
+
+func (f *journalFile) fill(ctx context.Context) error {
+	zeros := make([]byte, min(f.size, fillBytes))
+	for at := int64(0); at < f.size; at += fillBytes {
+		if _, err := f.WriteAt(zeros[:min(f.size-at, fillBytes)], at); err != nil {
+			return err
+		}
+		if err := errors.Join(f.Sync(), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// use starts to write to f. The older half comes first.
+func (j *Journal) use(f *journalFile, halves [2]*journalHalf) {
+	j.writing.lock()
+	defer j.writing.unlock()
+	j.active, j.other = halves[0], halves[1]
+	j.file.Store(f)
+}
+
+// randomID returns a random number that is not 0.
+func randomID() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never returns an error
+	return binary.BigEndian.Uint64(b[:]) | 1
+}
