@@ -20,6 +20,9 @@ import (
 //
 // Kafka elects the first live replica, or the last leader, even if another replica still has every record. Here brokers
 // report their logs whenever a partition loses its leader, and the longest log wins (ADR 0047).
+//
+// In the last case, a replica of a durable partition can prove that its log is complete. The election is then clean, and
+// does not wait long for the others (ADR 0147).
 
 // logReportTimeout is how long an unclean election waits for a live replica to report its log. A broker reports within
 // about a second; the timeout is for brokers of older versions, which report only when they start.
@@ -28,6 +31,10 @@ const logReportTimeout = 5 * time.Second
 // lateBrokerWait is how long unclean recovery waits for out-of-sync replicas on brokers that are down. Such a replica
 // may have more than the in-sync ones have kept, and brokers that start together do not register at the same moment.
 const lateBrokerWait = 5 * time.Second
+
+// completeLogWait is how long a complete log waits for the other last in-sync replicas. A disk that was rolled back to a
+// snapshot also looks complete, and only a longer log can show that.
+const completeLogWait = 30 * time.Second
 
 // electionWait holds the timers of one leaderless partition.
 type electionWait struct {
@@ -147,6 +154,12 @@ func (l *liveLogs) recoveryWinner() int32 {
 	if len(inSync) == 0 {
 		return noLeader
 	}
+	if i := slices.IndexFunc(inSync, func(r reportedReplica) bool { return r.held.complete }); i >= 0 {
+		// A log that is not complete and starts later may have lost its first segments.
+		start := inSync[i].held.start
+		lacksHead := func(r reportedReplica) bool { return !r.held.complete && r.held.start > start }
+		inSync, others = slices.DeleteFunc(inSync, lacksHead), slices.DeleteFunc(others, lacksHead)
+	}
 	best, all := inSync[0], slices.Concat(inSync, others)
 	for {
 		i := slices.IndexFunc(all, func(r reportedReplica) bool { return r.held.extends(&best.held) })
@@ -155,6 +168,16 @@ func (l *liveLogs) recoveryWinner() int32 {
 		}
 		best = all[i]
 	}
+}
+
+// winnerHasAllRecords reports whether the log of recoveryWinner contains the complete log of a last in-sync replica.
+func (l *liveLogs) winnerHasAllRecords() bool {
+	winner := l.recoveryWinner()
+	i := slices.IndexFunc(l.reported, func(r reportedReplica) bool { return r.broker == winner })
+	return i >= 0 && slices.ContainsFunc(l.reported, func(r reportedReplica) bool {
+		best := &l.reported[i].held
+		return r.held.complete && slices.Contains(l.p.LastKnownELR, r.broker) && (best.compare(&r.held) == 0 || best.extends(&r.held))
+	})
 }
 
 func (l *liveLogs) hasReported(broker int32) bool {
@@ -195,7 +218,8 @@ func (l *liveLogs) missing() []int32 {
 //	1 returns, its log ends at 80   []        [1 2 3]          elect broker 3
 //
 // Electing the last leader would lose 15 more records. If broker 1 did not lose power, it returns as an ELR member and
-// is elected cleanly. If it stays away, the partition waits, unless unclean.recovery.timeout.ms is set.
+// is elected cleanly. If it stays away, the partition waits, unless unclean.recovery.timeout.ms is set or the log of
+// broker 2 or 3 is complete.
 //
 // The timers are soft state, so a controller failover restarts them (ADR 0047).
 func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
@@ -209,11 +233,14 @@ func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
 	if len(missing) == 0 {
 		return max(0, lateBrokerWait-e.Now.Sub(l.wait.completeSince)), true
 	}
-	expected := func(id int32) bool { return e.isExpectedBack(img, l.p, id) }
-	if e.Limits.UncleanRecoveryTimeout < 0 || slices.ContainsFunc(missing, expected) {
-		return 0, false
+	timeout := e.Limits.UncleanRecoveryTimeout
+	if slices.ContainsFunc(missing, func(id int32) bool { return e.isExpectedBack(img, l.p, id) }) {
+		timeout = -1
 	}
-	return max(0, e.Limits.UncleanRecoveryTimeout-e.Now.Sub(l.wait.since)), true
+	if l.winnerHasAllRecords() && (timeout < 0 || timeout > completeLogWait) {
+		timeout = completeLogWait
+	}
+	return max(0, timeout-e.Now.Sub(l.wait.since)), timeout >= 0
 }
 
 // isExpectedBack reports whether a missing replica will probably return: its broker was taken out of service on
@@ -246,17 +273,13 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 		if d.Reply || l.awaitsReports(env.Now) {
 			continue
 		}
-		why := env.uncleanReason(img, l)
+		c := env.change(img, id, p, active(img))
+		why := env.chooseLongestLog(img, l, c)
 		if why == nil {
 			continue
 		}
 		if d.Reply = len(d.Batches) == env.Limits.MaxElectionsPerRun; d.Reply {
 			continue
-		}
-		c := env.change(img, id, p, active(img))
-		c.election, c.longestLog = electUnclean, l.recoveryWinner()
-		if env.automatic(img, id.Topic) == electUnclean {
-			c.longestLog = l.winner()
 		}
 		if rec := c.record(); rec != nil {
 			d.Batches = append(d.Batches, env.batches(img, why, []*metadatav1.Record{changeRecord(rec)})...)
@@ -265,13 +288,21 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 	return d
 }
 
-// uncleanReason returns the reason for an unclean election of the partition, or nil if none is allowed now.
-func (e *Env) uncleanReason(img *fsm.Image, l *liveLogs) *metadatav1.Reason {
+// chooseLongestLog sets the winner in c, and returns the reason for the election. It returns nil if none is allowed now.
+func (e *Env) chooseLongestLog(img *fsm.Image, l *liveLogs, c *change) *metadatav1.Reason {
+	c.election, c.longestLog = electUnclean, l.recoveryWinner()
 	if e.automatic(img, l.id.Topic) == electUnclean && !l.onlyAddedByBalancer(img) {
+		c.longestLog = l.winner()
 		return reason("unclean_election_enabled", "no in-sync replica is available and unclean.leader.election.enable is true; %s", l)
 	}
 	if left, ok := e.recoveryIn(img, l); !ok || left > 0 {
 		return nil
+	}
+	if l.winnerHasAllRecords() {
+		if c.longestIsEligible = slices.Contains(l.p.LastKnownELR, c.longestLog); c.longestIsEligible {
+			return reason("complete_log", "all in-sync replicas failed, and broker %d has every committed record on disk; %s", c.longestLog, l)
+		}
+		return reason("unclean_recovery", "all in-sync replicas failed, and broker %d has more records than their complete log; %s", c.longestLog, l)
 	}
 	if missing := l.missing(); len(missing) > 0 {
 		return reason("unclean_recovery", "brokers %v did not return within unclean.recovery.timeout.ms, and the other in-sync "+

@@ -155,6 +155,8 @@ type replicaLog struct {
 	earlierEpochs []*controllerv1.LeaderEpochEnd
 	// unreadable is true if the log could not be opened. It may be the longest, so it must not count as empty.
 	unreadable bool
+	// complete is true if the log has every record that its replica has confirmed, even after a power failure (I35).
+	complete bool
 	// stray is nil if the replica is assigned to the broker.
 	stray *controllerv1.StrayReplica
 	// movedTo is the partition's last replica list before a restore, if the restored list differs.
@@ -209,7 +211,7 @@ func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 	if h.lastLeaderEpoch < -1 || h.start < 0 || h.end < h.start {
 		return replicaLog{}, fmt.Errorf("invalid log of %s-%d: start offset %d, end offset %d, leader epoch %d", topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
 	}
-	h.greatestEpoch = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch())
+	h.greatestEpoch, h.complete = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch()), p.GetComplete()
 	h.earlierEpochs = slices.Clone(p.GetEarlierEpochs()[:min(len(p.GetEarlierEpochs()), maxReportEpochs)])
 	return h, nil
 }

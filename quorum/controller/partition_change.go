@@ -41,6 +41,8 @@ type change struct {
 	election   election
 	// longestLog is the live replica with the longest log, or noLeader if the logs have not been compared.
 	longestLog int32
+	// longestIsEligible is true if that replica has proved that it has every committed record. It then counts as in the ELR.
+	longestIsEligible bool
 	// recall raises the leader epoch even if the leader stays; see recallsConsumers.
 	recall bool
 	// mayLead reports whether a broker will be available after the decision. The image alone cannot say, because the
@@ -118,6 +120,9 @@ func (c *change) decide() fsm.Partition {
 	now := c.was
 	now.Replicas, now.Adding, now.Removing = c.replicas, c.adding, c.removing
 	now.ELR, now.LastKnownELR = c.eligible()
+	if c.longestIsEligible {
+		now.ELR = append(without(now.ELR, c.longestLog), c.longestLog)
+	}
 	leader, how := c.electAmong(now.ELR, now.LastKnownELR)
 	now.Leader, now.ISR, now.Recovering = leader, c.isr, c.recovering
 	switch how {

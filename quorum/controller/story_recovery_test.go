@@ -64,10 +64,12 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 	}
 	for _, word := range words[2:] {
 		key, value, _ := strings.Cut(word, "=")
-		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after"}, key) {
+		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after", "complete"}, key) {
 			p.Stray = &controllerv1.StrayReplica{}
 		}
 		switch key {
+		case "complete":
+			p.Complete = true
 		case "from":
 			p.LogStartOffset = int64(toInt(w.t, value))
 		case "seen":

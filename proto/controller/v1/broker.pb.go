@@ -187,6 +187,8 @@ type ReplicaInventory struct {
 	// earlier_epochs are up to 16 leader epochs before last_leader_epoch, newest first. They show whether this log
 	// contains a shorter one. Older brokers do not send them.
 	EarlierEpochs []*LeaderEpochEnd `protobuf:"bytes,11,rep,name=earlier_epochs,json=earlierEpochs,proto3" json:"earlier_epochs,omitempty"`
+	// complete means that the replica has confirmed records only once they were on disk, and has lost none of them.
+	Complete      bool `protobuf:"varint,12,opt,name=complete,proto3" json:"complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -296,6 +298,13 @@ func (x *ReplicaInventory) GetEarlierEpochs() []*LeaderEpochEnd {
 		return x.EarlierEpochs
 	}
 	return nil
+}
+
+func (x *ReplicaInventory) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
 }
 
 // LeaderEpochEnd is the end of a leader epoch in one log.
@@ -1689,7 +1698,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	" \x01(\x03H\x01R\x16intactSinceBrokerEpoch\x88\x01\x01\x12.\n" +
 	"\x13min_insync_replicas\x18\v \x01(\x05R\x11minInsyncReplicasB\a\n" +
 	"\x05_rackB\x1c\n" +
-	"\x1a_intact_since_broker_epoch\"\xca\x03\n" +
+	"\x1a_intact_since_broker_epoch\"\xe6\x03\n" +
 	"\x10ReplicaInventory\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
@@ -1704,7 +1713,8 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\bmoved_to\x18\t \x03(\x05R\amovedTo\x122\n" +
 	"\x15greatest_leader_epoch\x18\n" +
 	" \x01(\x05R\x13greatestLeaderEpoch\x12D\n" +
-	"\x0eearlier_epochs\x18\v \x03(\v2\x1d.controller.v1.LeaderEpochEndR\rearlierEpochs\"R\n" +
+	"\x0eearlier_epochs\x18\v \x03(\v2\x1d.controller.v1.LeaderEpochEndR\rearlierEpochs\x12\x1a\n" +
+	"\bcomplete\x18\f \x01(\bR\bcomplete\"R\n" +
 	"\x0eLeaderEpochEnd\x12!\n" +
 	"\fleader_epoch\x18\x01 \x01(\x05R\vleaderEpoch\x12\x1d\n" +
 	"\n" +

@@ -774,6 +774,10 @@ type DirectoryHealth struct {
 	ReserveBytes int64 `protobuf:"varint,7,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"`
 	// largest_topics in this directory, the largest first. It may be empty while there is plenty of space.
 	LargestTopics []*TopicSize `protobuf:"bytes,8,rep,name=largest_topics,json=largestTopics,proto3" json:"largest_topics,omitempty"`
+	// journal_damage is set if the journal could not restore all records when the broker started.
+	JournalDamage string `protobuf:"bytes,9,opt,name=journal_damage,json=journalDamage,proto3" json:"journal_damage,omitempty"`
+	// no_journal is set if the directory needs a journal, and says why it could not be created.
+	NoJournal     string `protobuf:"bytes,10,opt,name=no_journal,json=noJournal,proto3" json:"no_journal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -862,6 +866,20 @@ func (x *DirectoryHealth) GetLargestTopics() []*TopicSize {
 		return x.LargestTopics
 	}
 	return nil
+}
+
+func (x *DirectoryHealth) GetJournalDamage() string {
+	if x != nil {
+		return x.JournalDamage
+	}
+	return ""
+}
+
+func (x *DirectoryHealth) GetNoJournal() string {
+	if x != nil {
+		return x.NoJournal
+	}
+	return ""
 }
 
 // TopicSize is the size of a topic's replicas in one log directory.
@@ -1417,7 +1435,7 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"producerId\x12!\n" +
 	"\ffirst_offset\x18\x04 \x01(\x03R\vfirstOffset\x12\x15\n" +
 	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\x12\x18\n" +
-	"\aoverdue\x18\x06 \x01(\bR\aoverdue\"\xb1\x02\n" +
+	"\aoverdue\x18\x06 \x01(\bR\aoverdue\"\xf7\x02\n" +
 	"\x0fDirectoryHealth\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12/\n" +
@@ -1428,7 +1446,11 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\vtotal_bytes\x18\x06 \x01(\x03R\n" +
 	"totalBytes\x12#\n" +
 	"\rreserve_bytes\x18\a \x01(\x03R\freserveBytes\x12;\n" +
-	"\x0elargest_topics\x18\b \x03(\v2\x14.quorum.v1.TopicSizeR\rlargestTopics\"@\n" +
+	"\x0elargest_topics\x18\b \x03(\v2\x14.quorum.v1.TopicSizeR\rlargestTopics\x12%\n" +
+	"\x0ejournal_damage\x18\t \x01(\tR\rjournalDamage\x12\x1d\n" +
+	"\n" +
+	"no_journal\x18\n" +
+	" \x01(\tR\tnoJournal\"@\n" +
 	"\tTopicSize\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
