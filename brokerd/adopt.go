@@ -14,6 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
@@ -277,6 +278,11 @@ func strayReason(theirs *fsm.Image, id fsm.PartitionID, nodeID int32) string {
 func (a *Adoption) Run() error {
 	if a.NotNeeded != "" {
 		return nil
+	}
+	for _, d := range a.dirs.list {
+		if err := replica.ReplayJournal(d.path); err != nil {
+			return err
+		}
 	}
 	for _, p := range a.Put {
 		if err := a.moveToStray(p); err != nil {

@@ -10,7 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -94,6 +96,18 @@ func (d *directory) checkBootMark(bootID string) error {
 		return fmt.Errorf("remove the stale boot mark: %w", err)
 	}
 	return disk.SyncDir(d.path)
+}
+
+// distrustCopies removes the complete marks of the logs in each directory that may be a stale copy, or that had failed. It
+// runs before checkBootMarks, which removes the evidence.
+func (ds *directories) distrustCopies(logFS partlog.FS) {
+	for _, d := range ds.online() {
+		m, marked := readBootMark(filepath.Join(d.path, bootFile))
+		changed, err := changedNs(d.meta.path)
+		if d.meta.Level >= fsm.Level3 && (!marked || err != nil || m.MetaChangedNs != changed) {
+			d.failed = replica.RemoveCompleteMarks(logFS, d.path)
+		}
+	}
 }
 
 // markBoots writes the missing or outdated boot marks after a registration.

@@ -1,6 +1,7 @@
 package brokerd
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -266,6 +267,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
 		Security:  b.cfg.interBrokerSecurity(),
 		Misplaced: b.assigner.nudge,
+		Journal:   *cmp.Or(b.cfg.Journal, &replica.JournalConfig{}),
 		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration},
 		Logger:    b.logger.Named("replica"),
 	}

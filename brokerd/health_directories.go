@@ -31,7 +31,7 @@ func (b *Broker) directoryHealth() (list []*quorumv1.DirectoryHealth) {
 func describeDirectory(d replica.DirectoryHealth) *quorumv1.DirectoryHealth {
 	out := &quorumv1.DirectoryHealth{
 		Path: d.Path, State: quorumv1.DirectoryState_DIRECTORY_STATE_OK,
-		FreeBytes: d.FreeBytes, TotalBytes: d.TotalBytes, ReserveBytes: d.ReserveBytes,
+		FreeBytes: d.FreeBytes, TotalBytes: d.TotalBytes, ReserveBytes: d.ReserveBytes, JournalDamage: d.JournalDamage, NoJournal: d.NoJournal,
 	}
 	if !d.ID.IsZero() {
 		out.DirectoryId = d.ID.Bytes()

@@ -24,8 +24,12 @@ func (b *Broker) storeLevel(level int32) {
 			online[d.Path] = d.Err == nil
 		}
 		for _, d := range b.directories.online() {
-			if online[d.path] {
-				err = errors.Join(err, d.raiseLevel(level, b.cfg.BootID))
+			if !online[d.path] {
+				continue
+			}
+			failed := d.raiseLevel(level, b.cfg.BootID)
+			if err = errors.Join(err, failed); failed == nil && level >= fsm.Level3 && b.cfg.Journal != nil {
+				b.replicas.AllowJournal(d.path)
 			}
 		}
 		return err

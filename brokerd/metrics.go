@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/series"
 	"github.com/skiffmq/skiff/fsm/authorizer"
@@ -66,6 +67,11 @@ var metrics = []metric{
 	counter("skiff_broker_batches_appended_total", "Record batches appended as leader.", func(s Status) int64 { return s.Replicas.Batches }),
 	counter("skiff_broker_log_flushes_total", "Log flushes for flush.messages, flush.ms and partitions with one replica.", func(s Status) int64 { return s.Replicas.Flushes }),
 	secondsCounter("skiff_broker_log_flush_seconds_total", "Total duration of the flushes in skiff_broker_log_flushes_total.", func(s Status) time.Duration { return s.Replicas.FlushTime }),
+	counter("skiff_broker_journal_commits_total", "Rounds in which small appends to durable partitions shared one write to a journal.", func(s Status) int64 { return s.Replicas.Journal.Commits }),
+	counter("skiff_broker_journal_committed_logs_total", "Logs in the rounds of skiff_broker_journal_commits_total. Without a journal, each would need its own fsync.", func(s Status) int64 { return s.Replicas.Journal.CommittedLogs }),
+	secondsCounter("skiff_broker_journal_commit_seconds_total", "Total duration of the rounds in skiff_broker_journal_commits_total.", func(s Status) time.Duration { return s.Replicas.Journal.CommitTime }),
+	counter("skiff_broker_journal_checkpoints_total", "Checkpoints of journals. Each syncs the logs in one half of a journal, and frees that half.", func(s Status) int64 { return s.Replicas.Journal.Checkpoints }),
+	secondsCounter("skiff_broker_journal_checkpoint_seconds_total", "Total duration of the checkpoints in skiff_broker_journal_checkpoints_total.", func(s Status) time.Duration { return s.Replicas.Journal.CheckpointTime }),
 	counter("skiff_broker_log_compactions_total", "Completed log compactions.", func(s Status) int64 { return s.Replicas.Cleanings }),
 	counter("skiff_broker_log_compacted_bytes_total", "Bytes removed by log compaction.", func(s Status) int64 { return s.Replicas.BytesCleaned }),
 	gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", "Partitions that are no longer compacted because their log is damaged.", func(s Status) float64 { return float64(s.Replicas.Uncleanable) }),
@@ -142,6 +148,7 @@ var (
 	followerLag    = describe("skiff_broker_follower_lag_records", "Records that a follower lacks in the partitions that this broker leads. A partition counts once the follower has fetched it from this leader.", "follower")
 	reassigning    = describe("kafka_server_replicamanager_reassigningpartitions", "Partitions led by this broker that are being moved.")
 	bytesToMove    = describe("skiff_broker_reassignment_remaining_bytes", "Estimate of the bytes that new replicas still have to copy from this broker.")
+	ownFlushes     = describe("skiff_broker_journal_refusals_total", "Flushes for which a log needed its own fsync, by reason: no_journal, first (in this segment), large, or journal_full.", "reason")
 	dirFree        = describe("skiff_broker_log_dir_free_bytes", "Free space on the file system of a log directory, by dir.", "dir")
 	dirReserve     = describe("skiff_broker_log_dir_reserve_bytes", "Free space below which a log directory refuses records, by dir.", "dir")
 	dirFull        = describe("skiff_broker_log_dir_full", "1 while a log directory refuses records for lack of space, by dir.", "dir")
@@ -219,6 +226,9 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	}
 	out.requests(s.Kafka)
 	out.racks(s.Kafka.Racks)
+	for why, n := range s.Replicas.Journal.Refusals {
+		out.counter(ownFlushes, float64(n), partlog.Refusal(why).String())
+	}
 	out.traffic(b.server.TopicTraffic())
 	for _, l := range b.cfg.Listeners {
 		out.listener(l, s.Kafka.Authentication[l.Name])

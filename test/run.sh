@@ -49,6 +49,12 @@ suite() {
 	long/power-cuts) ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for five minutes (needs root)
 		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog' ./test/torture -absence 310s
 		;;
+	long/blackouts) ## cut the power of all brokers CUTS=100 times on ext4 and on XFS, under transactions, compaction and moves (needs root)
+		verbose $((${CUTS:=100} + 10))m TestDurableTopicsSurviveManyBlackouts ./test/torture -blackouts "$CUTS"
+		;;
+	long/journal) ## crash SEEDS=100 random stories of a journal at every write, and fail each write
+		verbose $((${SEEDS:=100} + 10))m 'JournalSurvives' ./brokerd/partlog -journal-seeds "$SEEDS"
+		;;
 	long/outages) ## hold each kind of outage for 40 s under load, and check that `skiff doctor` names it (needs root; RUN=disk)
 		verbose 20m TestDoctorNamesWhatMakesAClientFail ./test/torture -hold 40s -outages "${RUN:-.}"
 		;;

@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
@@ -83,24 +84,43 @@ type durableCluster struct {
 }
 
 func newDurableCluster(t *testing.T, defaults topicconfig.Static) *durableCluster {
+	return newClusterWithDisks(t, defaults, nil)
+}
+
+// newJournalCluster returns a cluster whose brokers create a small journal after their second fsync.
+func newJournalCluster(t *testing.T) *durableCluster {
+	return newClusterWithDisks(t, nil, &replica.JournalConfig{Bytes: 1 << 20, AfterFlushes: 2})
+}
+
+func newClusterWithDisks(t *testing.T, defaults topicconfig.Static, journal *replica.JournalConfig) *durableCluster {
 	c := &durableCluster{disks: map[int32]*cachingDisk{}, boot: "first boot"}
 	c.Cluster = brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) {
 		c.disks[cfg.NodeID] = &cachingDisk{synced: map[string]int64{}, delay: 10 * time.Millisecond}
-		cfg.BootID, cfg.Topics, cfg.LogFS = c.boot, defaults, c.disks[cfg.NodeID]
+		cfg.BootID, cfg.Topics, cfg.LogFS, cfg.Journal = c.boot, defaults, c.disks[cfg.NodeID], journal
 	})
 	return c
 }
 
-// cutPower stops all brokers, drops what was not synced at this moment, and starts them again. It returns the smallest
-// and the largest number of bytes that a broker kept.
+// cutPower is like powerOff, and then starts the brokers again.
 func (c *durableCluster) cutPower(t *testing.T) (least, most int64) {
+	t.Helper()
+	least, most = c.powerOff(t)
+	for _, b := range c.Brokers {
+		c.Start(b)
+	}
+	return least, most
+}
+
+// powerOff stops all brokers, and drops what was not synced at this moment. It returns the smallest and the largest
+// number of bytes that a broker kept in its segments.
+func (c *durableCluster) powerOff(t *testing.T) (least, most int64) {
 	t.Helper()
 	var kept []map[string]int64
 	for _, b := range c.Brokers {
 		synced, _, _ := c.disks[b.ID].state()
 		kept = append(kept, synced)
 	}
-	least, c.boot = 1<<62, "second boot"
+	least, c.boot = 1<<62, c.boot+" again"
 	for i, b := range c.Brokers {
 		c.Crash(b)
 		var total int64
@@ -113,9 +133,6 @@ func (c *durableCluster) cutPower(t *testing.T) (least, most int64) {
 		least, most = min(least, total), max(most, total)
 	}
 	time.Sleep(15 * time.Second)
-	for _, b := range c.Brokers {
-		c.Start(b)
-	}
 	return least, most
 }
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -223,12 +224,20 @@ func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
 // openIn opens or creates a log in d. After a crash, this includes recovering the log.
 func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
 	dir := d.strays.PartitionDir(id)
-	opts := m.logOptions(id)
+	opts := m.logOptions(d, id)
 	s := m.settingsOf(m.image.Load(), topic)
 	opts.SegmentBytes, opts.SegmentAge = d.segmentBytes(s.SegmentBytes), segmentAge(s)
 	log, err := partlog.Open(dir, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
+	}
+	if m.checkpointed[id] > log.EndOffset() { // committed records are missing
+		if err := log.SetComplete(false); err != nil {
+			return nil, errors.Join(err, log.Abandon())
+		}
+	}
+	if log.Recovered().JournalMissing {
+		d.journalDamaged(fmt.Sprintf("%s-%d was using a journal that is missing", topic, id.Partition))
 	}
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.host, p.dir = d.host, d
@@ -239,9 +248,9 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	return p, nil
 }
 
-func (m *Manager) logOptions(id fsm.PartitionID) partlog.Options {
+func (m *Manager) logOptions(d *directory, id fsm.PartitionID) partlog.Options {
 	opts := m.cfg.Log
-	opts.TopicID, opts.Partition = id.Topic, id.Partition
+	opts.TopicID, opts.Partition, opts.Journal = id.Topic, id.Partition, d.journal.Journal
 	return opts
 }
 

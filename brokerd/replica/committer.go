@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
 )
 
 const (
@@ -19,56 +21,85 @@ const (
 	restMax   = 100 * time.Millisecond
 )
 
-// committer flushes the logs of one directory in rounds (ADR 0008). A round takes all logs that have asked for a flush.
-// The appends that arrive meanwhile share the next round, so a slower disk gets larger writes.
+// committer makes the logs of one directory durable (ADR 0008). Small appends share one write to the journal. The other logs
+// get their own fsyncs, beside that:
 //
-// A round first starts the writes of all its logs, and then syncs them. The file system can then record all their new
-// sizes in one commit of its journal. For 1,000 small appends on XFS, that halves the time.
+//	add --> journaled: one frame, one fsync --> done
+//	 |          | refused
+//	 +--------> own: one fsync for each log --> done
 //
 // Each directory has its own committer, so a slow disk does not delay the others.
 type committer struct {
+	dir      *directory
 	counters *counters
-	// flushers has an element for each running flush.
+	// A partition is in at most one of the two; see flushState.queued.
+	journaled, own rounds
+	// flushers has an element for each running fsync of a log.
 	flushers chan struct{}
-	running  sync.WaitGroup
-	stopped  atomic.Bool
-
-	mu sync.Mutex
-	// mu guards the following. It is acquired while Partition.mu is held.
-	//
-	// queue holds a partition at most once; see flushState.queued.
-	queue []*Partition
-	// active is true while a goroutine runs rounds.
-	active bool
 }
 
-// add queues a flush of p. It does not block.
+func newCommitter(d *directory, counters *counters) *committer {
+	c := &committer{dir: d, counters: counters, flushers: make(chan struct{}, flushersMax)}
+	c.journaled.do, c.own.do = c.commit, c.flush
+	return c
+}
+
+// add queues a flush of p. It does not block. p.mu must be held.
 func (c *committer) add(p *Partition) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.stopped.Load() {
-		return
-	}
-	c.queue = append(c.queue, p)
-	if !c.active {
-		c.active = true
-		c.running.Go(c.run)
+	switch {
+	case p.completeMarkDue():
+		c.own.add(p)
+	case c.dir.journal.Ready():
+		c.journaled.add(p)
+	default:
+		c.dir.journal.countFlush()
+		c.refuse(p, partlog.RefusedNoJournal)
 	}
 }
 
-// run flushes logs until the queue is empty.
-func (c *committer) run() {
-	for round := c.next(); len(round) > 0; round = c.next() {
-		begun := time.Now()
-		if len(round) > 1 {
-			for _, p := range round {
-				p.startFlush()
-			}
+func (c *committer) refuse(p *Partition, why partlog.Refusal) {
+	c.counters.refusals[why].Add(1)
+	c.own.add(p)
+}
+
+// commit writes the new records of a round to the journal.
+func (c *committer) commit(round []*Partition) {
+	logs := make([]*partlog.Log, len(round))
+	for i, p := range round {
+		p.beginFlush()
+		logs[i] = p.log
+	}
+	taken, begun := len(round), c.dir.writes.Begin()
+	err := c.dir.journal.Commit(logs, func(i int, why partlog.Refusal) {
+		c.refuse(round[i], why)
+		round[i], taken = nil, taken-1
+	})
+	c.dir.writes.End(begun)
+	if taken > 0 {
+		c.counters.commits.observe(begun)
+		c.counters.committedLogs.Add(int64(taken))
+	}
+	for _, p := range round {
+		if p != nil {
+			p.endFlush(err)
 		}
-		c.flushAll(round)
-		if len(round) > flushersMax {
-			time.Sleep(min(time.Since(begun)/restShare, restMax))
+	}
+}
+
+// flush gives each log of a round its own fsync.
+//
+// It first starts the writes of all logs, and then syncs them. The file system can then record all their new sizes at once.
+// For 1,000 small appends on XFS, that halves the time.
+func (c *committer) flush(round []*Partition) {
+	begun := time.Now()
+	if len(round) > 1 {
+		for _, p := range round {
+			p.startFlush()
 		}
+	}
+	c.flushAll(round)
+	if len(round) > flushersMax {
+		time.Sleep(min(time.Since(begun)/restShare, restMax))
 	}
 }
 
@@ -78,15 +109,14 @@ func (c *committer) flushAll(round []*Partition) {
 	left.Store(int64(len(round)))
 	done := make(chan struct{})
 	for _, p := range round {
-		if c.stopped.Load() {
+		if c.own.stopped.Load() {
 			return
 		}
 		c.flushers <- struct{}{}
-		c.running.Go(func() {
+		c.own.running.Go(func() {
 			begun := time.Now()
 			p.flush()
-			c.counters.flushes.Add(1)
-			c.counters.flushNanos.Add(int64(time.Since(begun)))
+			c.counters.flushes.observe(begun)
 			<-c.flushers
 			if left.Add(-1) == 0 {
 				close(done)
@@ -99,20 +129,58 @@ func (c *committer) flushAll(round []*Partition) {
 	}
 }
 
+// stop discards the queued flushes and waits for the running ones.
+func (c *committer) stop() {
+	c.journaled.stop()
+	c.own.stop()
+}
+
+// rounds passes queued partitions to do, one round at a time. The appends that arrive during a round share the next one, so a
+// slower disk gets larger writes.
+type rounds struct {
+	do      func(round []*Partition)
+	running sync.WaitGroup
+	stopped atomic.Bool
+
+	mu sync.Mutex
+	// mu guards the following. It is acquired while Partition.mu is held.
+	queue []*Partition
+	// active is true while a goroutine runs rounds.
+	active bool
+}
+
+func (r *rounds) add(p *Partition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stopped.Load() {
+		return
+	}
+	r.queue = append(r.queue, p)
+	if !r.active {
+		r.active = true
+		r.running.Go(r.run)
+	}
+}
+
+func (r *rounds) run() {
+	for round := r.next(); len(round) > 0; round = r.next() {
+		r.do(round)
+	}
+}
+
 // next empties the queue and returns its partitions. If it was empty, the caller must exit.
-func (c *committer) next() []*Partition {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	round := c.queue
-	c.queue, c.active = nil, len(round) > 0
+func (r *rounds) next() []*Partition {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	round := r.queue
+	r.queue, r.active = nil, len(round) > 0
 	return round
 }
 
-// stop discards the queue and waits for the running flushes.
-func (c *committer) stop() {
-	c.mu.Lock()
-	c.stopped.Store(true)
-	c.queue = nil
-	c.mu.Unlock()
-	c.running.Wait()
+func (r *rounds) stop() {
+	r.mu.Lock()
+	r.stopped.Store(true)
+	r.queue = nil
+	r.mu.Unlock()
+	r.running.Wait()
 }

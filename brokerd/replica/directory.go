@@ -51,7 +51,8 @@ type directory struct {
 	broken chan<- *directory
 	logger hclog.Logger
 	// committer flushes the logs of this directory.
-	committer committer
+	committer *committer
+	journal   directoryJournal
 	// space caches the result of diskSpace, which returns the free and total bytes of the disk.
 	space     space
 	diskSpace func(dir string) (free, total int64, err error)
@@ -109,8 +110,8 @@ func (m *Manager) openDirectories() error {
 	m.broken = broken
 	for _, c := range m.cfg.Directories {
 		d := &directory{Directory: c, broken: broken, logger: m.logger, diskSpace: m.cfg.Space, fs: m.cfg.Log.FS}
+		d.committer = newCommitter(d, &m.counters)
 		d.host, d.space.changes = m.newHost(d), &m.spaceChanges
-		d.committer.counters, d.committer.flushers = &m.counters, make(chan struct{}, flushersMax)
 		m.dirs = append(m.dirs, d)
 		if c.Failed != nil {
 			err := fmt.Errorf("log directory %s is offline: %w: %w", c.Path, ErrStorage, c.Failed)
@@ -118,6 +119,9 @@ func (m *Manager) openDirectories() error {
 			continue
 		}
 		strays, err := stray.Open(c.Path, m.logger)
+		if err == nil {
+			err = m.openJournal(d)
+		}
 		if err != nil {
 			d.fail(err)
 			continue

@@ -26,6 +26,9 @@ type DirectoryHealth struct {
 	FreeBytes, TotalBytes, ReserveBytes int64
 	// Largest lists the largest topics, the largest first. It is empty while there is plenty of space.
 	Largest []TopicSize
+	// JournalDamage is set if the journal could not restore all records at this start. NoJournal says why a journal is
+	// needed and could not be created.
+	JournalDamage, NoJournal string
 }
 
 // TopicSize is the size of a topic's logs in one directory.
@@ -43,6 +46,7 @@ func (m *Manager) DirectoryHealth() []DirectoryHealth {
 			Directory: d.Directory, Err: d.err(), Full: d.space.full.Load(), Waiting: d.writes.Longest(),
 			FreeBytes: max(d.space.free.Load(), 0), TotalBytes: d.space.total.Load(), ReserveBytes: d.space.reserve(),
 		}
+		h.JournalDamage, h.NoJournal = *cmp.Or(d.journal.damage.Load(), new("")), *cmp.Or(d.journal.absence.Load(), new(""))
 		if h.Full || h.FreeBytes < h.TotalBytes/plentyShare {
 			h.Largest = m.largestTopics(d)
 		}

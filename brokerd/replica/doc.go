@@ -14,7 +14,8 @@
 //  3. Each follower appends it and fetches again at the next offset (fetcher.go, follower.go).
 //  4. Those fetches raise the high watermark (watermark.go), which completes the request.
 //
-// In a durable partition, each replica counts only with the records that it has flushed (flush.go, committer.go).
+// In a durable partition, each replica counts only with the records that it has on disk (flush.go, committer.go,
+// journal.go).
 //
 // Consumers read from the leader, or from an in-sync follower in their rack (closest.go).
 //
@@ -29,7 +30,7 @@
 //
 // Manager.mu guards the map of partitions. Partition.mu guards the role, the high watermark and the waiters, and is held
 // during the leader's append. The two never nest, and neither is held during an fsync or a network call. The log's own
-// lock, committer.mu, fetchers.mu and session.mu are acquired after Partition.mu.
+// lock, rounds.mu, fetchers.mu and session.mu are acquired after Partition.mu.
 //
 // # Invariants
 //

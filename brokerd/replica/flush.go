@@ -14,7 +14,7 @@ import (
 
 // flushState decides when a partition's log is flushed (ADR 0008). Partition.mu guards it.
 //
-// A replica of a durable partition counts only with its flushed offset (I17). The three syncs of an append overlap:
+// A replica of a durable partition counts only with its durable offset (I17). The three syncs of an append overlap:
 //
 //	leader     append, fsync ................ high watermark may rise
 //	follower        fetch, append, fsync ................ next fetch: the acknowledgement
@@ -29,6 +29,7 @@ type flushState struct {
 	// timer runs from the first unflushed append until flush.ms has passed. It then sets overdue.
 	timer   *time.Timer
 	overdue bool
+	completeState
 }
 
 // stopTimer cancels the wait for flush.ms.
@@ -40,7 +41,9 @@ func (s *flushState) stopTimer() {
 }
 
 // durable reports whether records count only once they are on disk. mu must be held.
-func (p *Partition) durable() bool { return p.settings.Durable || p.flushing.onlyReplica }
+func (p *Partition) durable() bool {
+	return p.settings.Durable || p.flushing.onlyReplica || p.flushing.complete
+}
 
 // isDurable is durable for callers that do not hold mu.
 func (p *Partition) isDurable() bool {
@@ -52,7 +55,7 @@ func (p *Partition) isDurable() bool {
 // countedEnd returns the highest offset that this replica may confirm. mu must be held.
 func (p *Partition) countedEnd() int64 {
 	if p.durable() {
-		return p.log.FlushedOffset()
+		return p.log.DurableOffset()
 	}
 	return math.MaxInt64
 }
@@ -60,6 +63,7 @@ func (p *Partition) countedEnd() int64 {
 // setFlushRules applies the configs and the replicas of r. mu must be held.
 func (p *Partition) setFlushRules(r registration) {
 	p.flushing.onlyReplica = len(r.Replicas)-len(r.Adding) == 1
+	p.flushing.inSync, p.flushing.self, p.flushing.refused = r.Leader != noLeader && r.inISR(), r.self, false
 	p.setSettings(r.settings)
 }
 
@@ -67,15 +71,15 @@ func (p *Partition) setFlushRules(r registration) {
 // the rules have changed. mu must be held.
 func (p *Partition) scheduleFlush() {
 	s := &p.flushing
-	unflushed, limit := p.log.EndOffset()-p.log.FlushedOffset(), p.settings.FlushMessages
+	unflushed, limit := p.log.EndOffset()-p.log.DurableOffset(), p.settings.FlushMessages
 	switch {
-	case unflushed <= 0 || p.failed != nil:
-	case p.durable() || s.overdue || limit > 0 && unflushed >= limit:
+	case p.failed != nil:
+	case unflushed > 0 && (p.durable() || s.overdue || limit > 0 && unflushed >= limit), p.completeMarkDue():
 		if !s.queued {
 			s.queued = true
 			p.requestFlush(p)
 		}
-	case s.timer == nil && p.settings.FlushInterval > 0 && p.dir != nil: // a PartitionDriver has no timers
+	case unflushed > 0 && s.timer == nil && p.settings.FlushInterval > 0 && p.dir != nil: // a PartitionDriver has no timers
 		s.timer = time.AfterFunc(p.settings.FlushInterval, p.flushOverdue)
 	}
 }
@@ -85,7 +89,7 @@ func (p *Partition) flushOverdue() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.flushing.stopTimer()
-	p.flushing.overdue = p.log.FlushedOffset() < p.log.EndOffset()
+	p.flushing.overdue = p.log.DurableOffset() < p.log.EndOffset()
 	p.scheduleFlush()
 }
 
@@ -95,20 +99,47 @@ func (p *Partition) startFlush() {
 	p.log.StartFlush()
 }
 
-// flush runs a queued flush. Appends continue meanwhile, and may queue the next one.
-//
-// A failed fsync takes the directory offline and is not retried. The kernel may have dropped the dirty pages, and a
-// second fsync would then report success.
+// flush runs a queued flush with the log's own fsync. It also creates or removes the complete mark.
 func (p *Partition) flush() {
+	p.beginFlush()
 	p.mu.Lock()
-	p.flushing.stopTimer()
-	p.flushing.overdue = false
+	complete := p.wantsCompleteMark()
+	p.flushing.complete = p.flushing.complete || complete
 	p.mu.Unlock()
 
 	began := p.dir.pending().Begin()
-	err := p.log.Flush()
+	err, refused := p.flushLog(p.log), false
+	if err == nil && complete != p.log.Complete() {
+		err = p.log.SetComplete(complete)
+		refused = !errors.Is(err, partlog.ErrStorage) && (errors.Is(err, partlog.ErrNoSpace) || outOfFiles(err))
+	}
 	p.dir.pending().End(began)
 
+	p.mu.Lock()
+	if refused {
+		p.flushing.refused, err = true, nil
+	}
+	if p.flushing.complete != p.log.Complete() {
+		p.flushing.complete = p.log.Complete()
+		p.recheckPosition()
+	}
+	p.mu.Unlock()
+	p.endFlush(err)
+}
+
+// beginFlush restarts the wait for flush.ms. Appends continue during the flush.
+func (p *Partition) beginFlush() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.flushing.stopTimer()
+	p.flushing.overdue = false
+}
+
+// endFlush ends a queued flush, and queues the next one if it is due.
+//
+// A failed fsync takes the directory offline and is not retried. The kernel may have dropped the dirty pages, and a
+// second fsync would then report success.
+func (p *Partition) endFlush(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.flushing.queued = false

@@ -19,8 +19,12 @@ type host struct {
 	directoryOnline func(broker int32, directory fsm.UUID) bool
 	// isolated is Manager.isolated. If it is nil, the leader never is.
 	isolated func(*Partition) bool
-	// requestFlush asks the directory's committer to call flush. It does not block.
+	// requestFlush asks the directory's committer for a flush. It does not block. Partition.mu must be held.
 	requestFlush func(*Partition)
+	// flushLog gives a log its own fsync.
+	flushLog func(*partlog.Log) error
+	// marksAllowed reports whether a log may get the complete mark. If it is nil, none may.
+	marksAllowed func() bool
 	// positionChanged asks a follower's fetcher to check the partition before its next request. It does not block. It is nil
 	// under a PartitionDriver.
 	positionChanged func(fsm.PartitionID)
@@ -35,6 +39,7 @@ type host struct {
 func (m *Manager) newHost(d *directory) *host {
 	return &host{
 		newView: m.newView, directoryOnline: m.directoryOnline, isolated: m.isolated, requestFlush: d.committer.add,
+		flushLog: func(l *partlog.Log) error { return d.journal.Flush(l) }, marksAllowed: d.journal.allowed.Load,
 		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
 		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting,
 		tails: tailStore{fs: cmp.Or[partlog.FS](m.cfg.Log.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},

@@ -23,7 +23,7 @@ func (p *Partition) assertLeader(oldHigh int64) {
 	l.stable = stable
 	// A new leader inherits its high watermark before any follower has fetched, so only an advance can be checked.
 	if l.high > oldHigh {
-		if flushed := p.log.FlushedOffset(); p.durable() && l.high > flushed {
+		if flushed := p.log.DurableOffset(); p.durable() && l.high > flushed {
 			invariants.Failf(17, "%s: high watermark %d, but the durable log is flushed only up to %d", p.name(), l.high, flushed)
 		}
 		p.assertReplicatedTo(12, l.isr.committed)

@@ -262,7 +262,7 @@ func (p *Partition) inventory() *controllerv1.ReplicaInventory {
 	greatest, _ := p.log.LatestEpoch()
 	return &controllerv1.ReplicaInventory{
 		TopicId: p.id.Topic.Bytes(), PartitionId: p.id.Partition, LastLeaderEpoch: p.log.LastRecordEpoch(), GreatestLeaderEpoch: greatest,
-		LogStartOffset: p.log.StartOffset(), LogEndOffset: p.log.EndOffset(), Clean: !p.log.Recovered().Unclean,
+		LogStartOffset: p.log.StartOffset(), LogEndOffset: p.log.EndOffset(), Clean: !p.log.Recovered().Unclean, Complete: p.log.Complete(),
 	}
 }
 

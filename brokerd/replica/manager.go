@@ -87,7 +87,8 @@ type Config struct {
 	// Static holds this broker's defaults for topic configs that are set neither on the topic nor on the cluster.
 	Static topicconfig.Static
 	// Space returns the free and total bytes of a directory's disk. If it is nil, the operating system is queried.
-	Space func(dir string) (free, total int64, err error)
+	Space   func(dir string) (free, total int64, err error)
+	Journal JournalConfig
 	// Log is the template of each log's options.
 	Log    partlog.Options
 	Logger hclog.Logger
@@ -232,6 +233,7 @@ func Open(cfg Config) (*Manager, error) {
 	m.running.Go(func() { m.watchDirectories(ctx) })
 	for _, d := range m.online() {
 		m.running.Go(func() { d.watchSpace(ctx) })
+		m.running.Go(func() { m.runJournal(ctx, d) })
 	}
 	return m, nil
 }
@@ -251,7 +253,7 @@ func (m *Manager) Close() error {
 	m.stopGoroutines()
 	held := m.openPartitions()
 	err := m.checkpoint()
-	return errors.Join(err, closeAll(held))
+	return errors.Join(err, closeAll(held), m.closeJournals())
 }
 
 // closersMax is the number of logs that are closed in parallel. Closing a log mostly waits for fsync, and the file

@@ -80,8 +80,10 @@ type Partition struct {
 func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64) *Partition {
 	p := &Partition{
 		id: id, topic: topic, log: log, high: min(max(high, log.StartOffset()), log.EndOffset()), roleLock: make(chan struct{}, 1),
-		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, host: &host{requestFlush: func(*Partition) {}},
+		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch,
+		host: &host{requestFlush: func(*Partition) {}, flushLog: (*partlog.Log).Flush},
 	}
+	p.flushing.complete = log.Complete()
 	if high > log.EndOffset() {
 		p.lostTo = high
 	}

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -12,9 +13,23 @@ type counters struct {
 	batches, bytesIn, appendErrors    atomic.Int64
 	bytesCopied, truncations          atomic.Int64
 	isrExpands, isrShrinks, fetchFail atomic.Int64
-	flushes, flushNanos               atomic.Int64
+	flushes, commits, checkpoints     timedCounter
+	committedLogs                     atomic.Int64
+	refusals                          [partlog.Refusals]atomic.Int64
 	cleanings, bytesCleaned           atomic.Int64
 	lostMarkers                       atomic.Int64
+}
+
+// timedCounter counts operations and their duration.
+type timedCounter struct{ count, nanos atomic.Int64 }
+
+func (c *timedCounter) observe(begun time.Time) {
+	c.count.Add(1)
+	c.nanos.Add(int64(time.Since(begun)))
+}
+
+func (c *timedCounter) load() (count int64, total time.Duration) {
+	return c.count.Load(), time.Duration(c.nanos.Load())
 }
 
 func (c *counters) appended(bytes int, err error) {
@@ -57,6 +72,7 @@ type Stats struct {
 	// duration.
 	Flushes   int64
 	FlushTime time.Duration
+	Journal   JournalStats
 	// Cleanings counts compactions, and BytesCleaned the bytes they removed. Uncleanable is the number of logs that
 	// cannot be compacted.
 	Cleanings, BytesCleaned int64
@@ -71,6 +87,25 @@ type Stats struct {
 	LostMarkers int64
 }
 
+// JournalStats holds the totals of all journals.
+type JournalStats struct {
+	// Commits counts the rounds that were written to a journal, and CommittedLogs the logs in them.
+	Commits, CommittedLogs, Checkpoints int64
+	CommitTime, CheckpointTime          time.Duration
+	// Refusals counts the logs that needed their own fsync, by reason.
+	Refusals [partlog.Refusals]int64
+}
+
+func (c *counters) journal() (s JournalStats) {
+	s.Commits, s.CommitTime = c.commits.load()
+	s.Checkpoints, s.CheckpointTime = c.checkpoints.load()
+	s.CommittedLogs = c.committedLogs.Load()
+	for why := range c.refusals {
+		s.Refusals[why] = c.refusals[why].Load()
+	}
+	return s
+}
+
 // Stats returns the current values. It briefly locks every partition.
 func (m *Manager) Stats() Stats {
 	c := &m.counters
@@ -79,8 +114,9 @@ func (m *Manager) Stats() Stats {
 		AppendErrors: c.appendErrors.Load(), Truncations: c.truncations.Load(), FetchErrors: c.fetchFail.Load(),
 		ISRExpands: c.isrExpands.Load(), ISRShrinks: c.isrShrinks.Load(),
 		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(), Isolated: m.contacts.isolated.Load(),
-		Flushes: c.flushes.Load(), FlushTime: time.Duration(c.flushNanos.Load()), LostMarkers: c.lostMarkers.Load(),
+		Journal: c.journal(), LostMarkers: c.lostMarkers.Load(),
 	}
+	s.Flushes, s.FlushTime = c.flushes.load()
 	for _, open := range m.OpenTransactions() {
 		s.OpenTransactions += open.Count
 		s.OldestTransaction = max(s.OldestTransaction, time.Since(open.Oldest.Started))

@@ -83,7 +83,7 @@ func (m *Manager) recoverLog(d *directory, id fsm.PartitionID) {
 	if s, err := partlog.Inspect(m.cfg.Log.FS, d.strays.PartitionDir(id)); err == nil && s.Clean {
 		return
 	}
-	log, err := partlog.Open(d.strays.PartitionDir(id), m.logOptions(id))
+	log, err := partlog.Open(d.strays.PartitionDir(id), m.logOptions(d, id))
 	if err == nil {
 		err = log.Close()
 	}

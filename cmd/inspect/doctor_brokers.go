@@ -27,6 +27,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 		if !blames(causes, b.ID) && !s.image.Removing(b.ID) { // examineBalance describes a removal
 			r.Notes = append(r.Notes, b.notes(s.now)...)
 		}
+		r.Notes = append(r.Notes, b.journalNotes()...)
 		later = append(later, b.nearlyFull(s.image), givenUpProblem(b.ID, b.health).of(b.ID), b.clockSkew())
 		if b.Active() && !b.silent && b.localFix == "" {
 			active++

@@ -41,6 +41,16 @@ func TestDoctorNamesABrokersDisk(t *testing.T) {
 	})
 }
 
+func TestDoctorNamesADamagedOrAbsentJournal(t *testing.T) {
+	b := &probedBroker{Broker: &fsm.Broker{ID: 1}, health: &quorumv1.BrokerHealth{Directories: []*quorumv1.DirectoryHealth{
+		{Path: "/a"}, {Path: "/b", JournalDamage: "a bad frame"}, {Path: "/c", NoJournal: "5 bytes are free"},
+	}}}
+	notes := b.journalNotes()
+	if len(notes) != 2 || !strings.Contains(notes[0], "/b could not restore all records: a bad frame") || !strings.Contains(notes[1], "/c: 5 bytes are free") {
+		t.Errorf("got the notes %q", notes)
+	}
+}
+
 func TestDoctorWarnsOfADurableTopicOnAnOlderBroker(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -32,6 +32,8 @@ type room struct {
 	// ids and acked are by topic.
 	ids   map[string]fsm.UUID
 	acked map[string][]records.Acked
+	// producers counts the calls of produce.
+	producers uint32
 }
 
 // onEachFileSystem plays a story on ext4 and on XFS, at the same time.
@@ -96,8 +98,9 @@ func (r *room) create(name string, replicas []int32, configs ...string) {
 // produce writes n records with acks=all.
 func (r *room) produce(topic string, n int) {
 	r.t.Helper()
+	r.producers++
 	p, err := records.NewProducer(records.ProducerOptions{
-		Seeds: r.cluster.BootstrapServers(), Topic: topic, Producer: uint32(len(r.acked[topic])), InFlight: inFlight, ValueBytes: valueBytes,
+		Seeds: r.cluster.BootstrapServers(), Topic: topic, Producer: r.producers, InFlight: inFlight, ValueBytes: valueBytes,
 		Client: []kgo.Opt{kgo.MetadataMinAge(pollInterval)},
 	})
 	r.must(err)

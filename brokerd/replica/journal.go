@@ -1,0 +1,199 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+const (
+	// journalBytesMax is the size of a journal. With less, a checkpoint of a thousand logs can take longer than filling the
+	// other half.
+	journalBytesMax = 256 << 20
+	// journalShare limits a journal to 1/16 of the free space. Below journalBytesMin it would mostly wait for checkpoints.
+	journalShare    = 16
+	journalBytesMin = 8 << 20
+	// journalAfterFlushes is the number of fsyncs within journalInterval after which a directory gets a journal. A quiet
+	// broker does not need the file.
+	journalAfterFlushes = 1000
+	// journalInterval is also how often the journal gets a checkpoint, which bounds the work of a replay.
+	journalInterval = time.Minute
+)
+
+// JournalConfig overrides the constants of the journal in tests. A zero field selects the default.
+type JournalConfig struct {
+	// Bytes is the size of a new journal.
+	Bytes int64
+	// AfterFlushes is the number of fsyncs within a minute after which a directory gets a journal.
+	AfterFlushes int64
+}
+
+// directoryJournal is the journal of a log directory (ADR 0146).
+type directoryJournal struct {
+	// Journal is nil if the directory was offline at startup.
+	*partlog.Journal
+	// allowed is set by AllowJournal.
+	allowed atomic.Bool
+	// flushes counts the fsyncs of logs in this interval. wanted receives a value when it reaches afterFlushes.
+	flushes      atomic.Int64
+	afterFlushes int64
+	wanted       chan struct{}
+	// damage describes the first damage that the start has found. absence says why the journal could not be created.
+	damage, absence atomic.Pointer[string]
+}
+
+// AllowJournal lets a log directory use a journal and complete marks. Call it once the directory's meta file makes older
+// builds refuse it. They would ignore the journal, and leave the marks in place when they are no longer true.
+func (m *Manager) AllowJournal(path string) {
+	for _, d := range m.online() {
+		if d.Path != path || d.journal.allowed.Swap(true) {
+			continue
+		}
+		for _, p := range m.openPartitions() {
+			p.mu.Lock()
+			p.scheduleFlush()
+			p.mu.Unlock()
+		}
+	}
+}
+
+// ReplayJournal writes the records in the journal of a log directory to their logs. A tool calls it before it changes the
+// logs of a stopped broker.
+func ReplayJournal(path string) error {
+	j, _, err := partlog.OpenJournal(journalOptions(path, partlog.Options{}))
+	if err != nil {
+		return err
+	}
+	return j.Close()
+}
+
+// RemoveCompleteMarks durably removes the complete marks of all logs in a log directory, for example because it may be a
+// stale copy. fsys may be nil.
+func RemoveCompleteMarks(fsys partlog.FS, path string) error {
+	dir := filepath.Join(path, stray.PartitionsDir)
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		// A log that cannot be opened reports no mark either.
+		if failed := partlog.RemoveCompleteMark(fsys, filepath.Join(dir, e.Name())); !unreadable(failed) || outOfFiles(failed) {
+			err = cmp.Or(err, failed)
+		}
+	}
+	return err
+}
+
+func journalOptions(path string, log partlog.Options) partlog.JournalOptions {
+	return partlog.JournalOptions{FS: log.FS, Files: log.Files, Dir: path, LogDir: func(topic [16]byte, partition int32) string {
+		return filepath.Join(path, stray.PartitionsDir, stray.PartitionName(fsm.PartitionID{Topic: topic, Partition: partition}))
+	}}
+}
+
+// openJournal replays the journal of d. It runs before any log of d is opened.
+func (m *Manager) openJournal(d *directory) error {
+	j, replayed, err := partlog.OpenJournal(journalOptions(d.Path, m.cfg.Log))
+	if errors.Is(err, partlog.ErrNoSpace) {
+		return fmt.Errorf("%w; the journal has acknowledged records, so do not delete it: free some space, for example in %s/, and start again", err, stray.Dir)
+	} else if err != nil {
+		return err
+	}
+	d.journal.Journal, d.journal.wanted = j, make(chan struct{}, 1)
+	d.journal.afterFlushes = cmp.Or(m.cfg.Journal.AfterFlushes, journalAfterFlushes)
+	if replayed.Logs > 0 {
+		m.logger.Info("journal replayed", "dir", d.Path, "logs", replayed.Logs, "bytes", replayed.Bytes)
+	}
+	if replayed.Damage != nil {
+		d.journalDamaged(fmt.Sprintf("the journal was kept as %s: %v", partlog.DamagedJournalName, replayed.Damage))
+	}
+	for _, gap := range replayed.Gaps {
+		m.logger.Error("log has lost records before those in the journal", "log", gap.Dir, "journal_offset", gap.Offset)
+		d.journalDamaged(fmt.Sprintf("the journal has records of %s from offset %d on, but the log has lost earlier ones", filepath.Base(gap.Dir), gap.Offset))
+	}
+	return nil
+}
+
+// journalDamaged reports the first damage.
+func (d *directory) journalDamaged(what string) {
+	if d.journal.damage.CompareAndSwap(nil, &what) {
+		d.logger.Error("journal could not restore all records; after a power failure, this broker's replicas may lack some", "dir", d.Path, "reason", what)
+	}
+}
+
+// countFlush counts the fsync of one log.
+func (j *directoryJournal) countFlush() {
+	if j.allowed.Load() && j.flushes.Add(1) == j.afterFlushes {
+		signal(j.wanted)
+	}
+}
+
+// runJournal creates the journal of d when it is needed, and runs its checkpoints. Each directory has its own goroutine,
+// because both take long.
+func (m *Manager) runJournal(ctx context.Context, d *directory) {
+	tick := time.NewTicker(journalInterval)
+	defer tick.Stop()
+	for d.err() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-d.journal.wanted:
+			m.maybeCreateJournal(ctx, d)
+		case <-d.journal.CheckpointDue():
+			m.checkpointJournal(d)
+		case <-tick.C:
+			d.journal.flushes.Store(0)
+			m.checkpointJournal(d)
+		}
+	}
+}
+
+// maybeCreateJournal creates the file of a journal that has none. After a failure the logs keep their own fsyncs, and the
+// next busy interval tries again.
+func (m *Manager) maybeCreateJournal(ctx context.Context, d *directory) {
+	if d.journal.Ready() {
+		return
+	}
+	free := d.space.free.Load()
+	bytes := cmp.Or(m.cfg.Journal.Bytes, min(free/journalShare, journalBytesMax))
+	err := fmt.Errorf("%d bytes are free, want at least %d", max(free, 0), journalBytesMin*journalShare)
+	if m.cfg.Journal.Bytes > 0 || bytes >= journalBytesMin {
+		err = d.journal.Create(ctx, bytes)
+	}
+	if err == nil {
+		d.journal.absence.Store(nil)
+		m.logger.Info("journal created", "dir", d.Path, "bytes", bytes)
+	} else if ctx.Err() == nil && d.journal.absence.Swap(new(err.Error())) == nil {
+		m.logger.Warn("cannot create the journal; durable partitions are safe, but each needs its own fsyncs", "dir", d.Path, "error", err)
+	}
+}
+
+func (m *Manager) checkpointJournal(d *directory) {
+	begun := time.Now()
+	if done, err := d.journal.Checkpoint(); err != nil {
+		d.fail(err)
+	} else if done {
+		m.counters.checkpoints.observe(begun)
+	}
+}
+
+// closeJournals closes the journals. The logs must be closed. The journal of a failed directory stays for the next start.
+func (m *Manager) closeJournals() (err error) {
+	for _, d := range m.dirs {
+		if d.err() == nil {
+			err = errors.Join(err, d.journal.Close())
+		} else if d.journal.Journal != nil {
+			_ = d.journal.Abandon() // the directory's failure has already been reported
+		}
+	}
+	return err
+}
