@@ -205,6 +205,7 @@ func (b *broker) shrinkAll() {
 		if w := h.solo.Shrink(); w != nil {
 			b.queueProposal(h, w, false)
 		}
+		h.changed() // Shrink can raise the high watermark
 	}
 }
 
