@@ -298,7 +298,8 @@ func (e *Env) chooseLongestLog(img *fsm.Image, l *liveLogs, c *change) *metadata
 	if left, ok := e.recoveryIn(img, l); !ok || left > 0 {
 		return nil
 	}
-	if l.winnerHasAllRecords() {
+	// A shorter unclean.recovery.timeout.ms ends the wait early, and the election is then unclean.
+	if l.winnerHasAllRecords() && (len(l.missing()) == 0 || e.Now.Sub(l.wait.since) >= completeLogWait) {
 		if c.longestIsEligible = slices.Contains(l.p.LastKnownELR, c.longestLog); c.longestIsEligible {
 			return reason("complete_log", "all in-sync replicas failed, and broker %d has every committed record on disk; %s", c.longestLog, l)
 		}
