@@ -1,6 +1,7 @@
 package brokerd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -280,7 +281,7 @@ func (a *Adoption) Run() error {
 		return nil
 	}
 	for _, d := range a.dirs.list {
-		if err := replica.ReplayJournal(d.path); err != nil {
+		if err := replica.ReplayJournal(d.path, cmp.Or(a.cfg.Logger, hclog.NewNullLogger())); err != nil {
 			return err
 		}
 	}

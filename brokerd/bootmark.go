@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
@@ -31,7 +32,8 @@ const unknownEpoch int64 = -1
 
 // bootMark is the content of the file.
 type bootMark struct {
-	// BootID identifies the boot during which the mark was written.
+	// BootID identifies the boot during which the mark was written. It is empty from a power failure until the next
+	// registration. Such a mark only shows that the directory is not a copy.
 	BootID string `json:"boot_id"`
 	// BrokerEpoch is a broker epoch. The directory has kept every write since that epoch began.
 	BrokerEpoch int64 `json:"broker_epoch"`
@@ -43,8 +45,8 @@ type bootMark struct {
 // checkBootMarks returns a broker epoch such that all directories have kept every write since then, or unknownEpoch.
 // Call it before the clean-stop markers are removed and before any log is written.
 //
-// It deletes marks of other boots. If the disk later moved back to its previous machine, such a mark would wrongly look
-// valid.
+// It replaces marks of other boots. If the disk later moved back to its previous machine, such a mark would wrongly look
+// valid. With an empty bootID it removes all marks.
 func (ds *directories) checkBootMarks(bootID string) (int64, error) {
 	since := int64(0)
 	for _, d := range ds.online() {
@@ -84,10 +86,13 @@ func (d *directory) checkBootMark(bootID string) error {
 			since = 0
 		}
 		if since >= 0 {
-			// On a full disk the broker starts without a mark, so a crash counts as a power failure.
-			if err := d.markBoot(bootID, since); !disk.IsFull(err) {
-				return err
-			}
+			err = d.markBoot(bootID, since)
+		} else {
+			err = d.writeBootMark(bootMark{MetaChangedNs: changed})
+		}
+		// On a full disk the broker starts without a mark, so a crash counts as a power failure.
+		if !disk.IsFull(err) {
+			return err
 		}
 	}
 	if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
@@ -100,12 +105,16 @@ func (d *directory) checkBootMark(bootID string) error {
 
 // distrustCopies removes the complete marks of the logs in each directory that may be a stale copy, or that had failed. It
 // runs before checkBootMarks, which removes the evidence.
-func (ds *directories) distrustCopies(logFS partlog.FS) {
+func (ds *directories) distrustCopies(logFS partlog.FS, logger hclog.Logger) {
 	for _, d := range ds.online() {
 		m, marked := readBootMark(filepath.Join(d.path, bootFile))
 		changed, err := changedNs(d.meta.path)
-		if d.meta.Level >= fsm.Level3 && (!marked || err != nil || m.MetaChangedNs != changed) {
-			d.failed = replica.RemoveCompleteMarks(logFS, d.path)
+		if d.meta.Level < fsm.Level3 || marked && err == nil && m.MetaChangedNs == changed {
+			continue
+		}
+		var removed int
+		if removed, d.failed = replica.RemoveCompleteMarks(logFS, d.path); removed > 0 {
+			logger.Warn("log directory was copied or had failed; its logs do not count as complete until they are in sync", "dir", d.path, "logs", removed)
 		}
 	}
 }
@@ -135,14 +144,21 @@ func (d *directory) markBoot(bootID string, brokerEpoch int64) error {
 	if err != nil {
 		return err
 	}
-	payload, err := json.Marshal(bootMark{BootID: bootID, BrokerEpoch: brokerEpoch, MetaChangedNs: changed})
+	if err := d.writeBootMark(bootMark{BootID: bootID, BrokerEpoch: brokerEpoch, MetaChangedNs: changed}); err != nil {
+		return err
+	}
+	d.intactSince, d.markedNs = brokerEpoch, changed
+	return nil
+}
+
+func (d *directory) writeBootMark(m bootMark) error {
+	payload, err := json.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode the boot mark: %w", err)
 	}
 	if err := disk.WriteSealed(filepath.Join(d.path, bootFile), bootMagic, bootFormat, payload); err != nil {
 		return fmt.Errorf("write the boot mark: %w", err)
 	}
-	d.intactSince, d.markedNs = brokerEpoch, changed
 	return nil
 }
 

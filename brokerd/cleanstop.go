@@ -62,7 +62,7 @@ func writeCleanStop(dir string, epoch int64) error {
 // Both markers say only how the last process ended. If a log has lost files since then, the broker claims nothing, as
 // after a power failure. The controller then compares the logs, and does not elect this one over a complete copy.
 func (b *Broker) checkLastStop() (err error) {
-	b.directories.distrustCopies(b.cfg.LogFS)
+	b.directories.distrustCopies(b.cfg.LogFS, b.logger)
 	if b.intactSince, err = b.directories.checkBootMarks(b.cfg.BootID); err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,6 +32,8 @@ type cachingDisk struct {
 	synced map[string]int64
 	syncs  int
 	delay  time.Duration
+	// noFiles makes SyncDir fail as if the process had no file descriptor left.
+	noFiles atomic.Bool
 }
 
 // Open implements partlog.FS.
@@ -44,6 +48,14 @@ func (d *cachingDisk) Open(name string, create bool) (partlog.File, error) {
 		d.synced[name] = 0
 	}
 	return cachedSegment{f, d, name}, nil
+}
+
+// SyncDir implements partlog.FS.
+func (d *cachingDisk) SyncDir(dir string) error {
+	if d.noFiles.Load() {
+		return syscall.EMFILE
+	}
+	return d.OSFS.SyncDir(dir)
 }
 
 func (d *cachingDisk) setDelay(delay time.Duration) {

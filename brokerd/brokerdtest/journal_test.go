@@ -130,3 +130,22 @@ func TestOnlyACompleteLogLeadsWithoutTheLostBroker(t *testing.T) {
 		})
 	}
 }
+
+func TestDurableWritesWaitForAFileDescriptor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newJournalCluster(t)
+		c.CreateTopic("t", 1, 3, durableTopic)
+		for _, d := range c.disks {
+			d.noFiles.Store(true)
+			time.AfterFunc(3*time.Second, func() { d.noFiles.Store(false) })
+		}
+		began := time.Now()
+		want := produceSlowly(t, c.Client(kgo.ProducerLinger(0)), 0, 1)
+		if waited := time.Since(began); waited < 3*time.Second {
+			t.Fatalf("I17: the record was acknowledged after %v, before its segment's name was durable", waited)
+		}
+		c.cutPower(t)
+		same(t, want, consume(t, c.Cluster, "t", len(want)))
+	})
+}

@@ -1,6 +1,7 @@
 package partlog
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
 )
@@ -10,11 +11,16 @@ import (
 // durable records are lost, before it repairs the log. A second crash therefore cannot hide the loss.
 const completeName = "complete"
 
+// removingName is the name of the complete mark until its removal is durable. If the process is killed before that, the next
+// Open finds this name and syncs the directory. A power cut could otherwise bring the mark back, after records that it
+// does not cover.
+const removingName = completeName + ".removing"
+
 // Complete reports whether the log has the complete mark.
 func (l *Log) Complete() bool { return l.complete.Load() }
 
 // SetComplete durably creates or removes the complete mark. It flushes the log before it creates the mark. If the error is
-// not ErrStorage, nothing has changed.
+// not ErrStorage, Complete has not changed.
 func (l *Log) SetComplete(complete bool) error {
 	l.disk.lock()
 	defer l.disk.unlock()
@@ -22,7 +28,9 @@ func (l *Log) SetComplete(complete bool) error {
 		return err
 	}
 	if !complete {
-		if err := l.removeCompleteMark(); err != nil {
+		if err := l.removeCompleteMark(); outOfFiles(err) {
+			return l.writeError("remove the complete mark of", err)
+		} else if err != nil {
 			return l.fail("remove the complete mark of", err)
 		}
 		return nil
@@ -34,7 +42,7 @@ func (l *Log) SetComplete(complete bool) error {
 		return err
 	}
 	l.complete.Store(true)
-	if err := l.opts.FS.SyncDir(l.dir); err != nil {
+	if err := l.opts.FS.SyncDir(l.dir); err != nil && !outOfFiles(err) { // a lost mark only makes an election wait
 		return l.fail("create the complete mark of", err)
 	}
 	return nil
@@ -45,7 +53,10 @@ func (l *Log) removeCompleteMark() error {
 	if !l.Complete() {
 		return nil
 	}
-	if err := l.removeDurably(completeName); err != nil {
+	if err := beginRemoval(l.opts.FS, l.dir); err != nil && !isNotExist(err) {
+		return err
+	}
+	if err := finishRemoval(l.opts.FS, l.dir); err != nil {
 		return err
 	}
 	l.complete.Store(false)
@@ -60,18 +71,34 @@ func (l *Log) removeCompleteMarkAfterLoss() error {
 	return l.removeCompleteMark()
 }
 
-// RemoveCompleteMark durably removes the complete mark of the log in dir, if it has one. The log must not be open. A nil
-// fsys is OSFS.
-func RemoveCompleteMark(fsys FS, dir string) error {
+// RemoveCompleteMark durably removes the complete mark of the log in dir, and reports whether it had one. The log must not
+// be open. A nil fsys is OSFS.
+func RemoveCompleteMark(fsys FS, dir string) (had bool, err error) {
 	if fsys == nil {
 		fsys = OSFS{}
 	}
-	if err := fsys.Remove(filepath.Join(dir, completeName)); isNotExist(err) {
-		return nil
+	if err := beginRemoval(fsys, dir); isNotExist(err) {
+		return false, nil
 	} else if err != nil {
+		return false, err
+	}
+	return true, finishRemoval(fsys, dir)
+}
+
+// beginRemoval renames the complete mark. If even that needs space that the disk lacks, it removes the mark.
+func beginRemoval(fsys FS, dir string) error {
+	name := filepath.Join(dir, completeName)
+	if err := noSpace(fsys.Rename(name, filepath.Join(dir, removingName))); !errors.Is(err, ErrNoSpace) {
 		return err
 	}
-	return fsys.SyncDir(dir)
+	return fsys.Remove(name)
+}
+
+func finishRemoval(fsys FS, dir string) error {
+	if err := fsys.SyncDir(dir); err != nil {
+		return err
+	}
+	return removeFile(fsys, filepath.Join(dir, removingName))
 }
 
 // readCompleteMark sets l.complete, and returns the other names.

@@ -22,7 +22,8 @@ var errTruncated = errors.New("truncated before the flush")
 // fsync.
 //
 // A failed fsync fails the log with ErrStorage and is never retried. Linux may drop the dirty pages after the error, so
-// a second fsync could succeed although the data is lost.
+// a second fsync could succeed although the data is lost. Without a file descriptor, Flush returns the system's error and
+// can be called again.
 func (l *Log) Flush() error {
 	l.writer.lock()
 	next, err := l.next, l.writable()
@@ -104,13 +105,15 @@ func (l *Log) flush() error {
 	if err != nil {
 		return err
 	}
-	if err := l.syncSegments(v.segments, sizes); err != nil {
+	if err := l.syncSegments(v.segments, sizes); outOfFiles(err) {
+		return l.writeError("flush", err) // no fsync has failed
+	} else if err != nil {
 		return l.fail("flush", err)
 	}
 	l.flushed.Store(target)
 	l.writer.lock()
-	if active := v.active(); l.mark != nil && !active.fresh {
-		l.mark.advance(active, sizes[len(sizes)-1], target)
+	if m, active := l.mark.Load(), v.active(); m != nil && !active.fresh {
+		m.advance(active, sizes[len(sizes)-1], target)
 	}
 	if l.opts.Flush == FlushBatch && l.failure.Load() == nil {
 		l.end.Store(target)

@@ -55,6 +55,8 @@ type Journal struct {
 	opts JournalOptions
 	// replayedID is the id of the file that OpenJournal has replayed without damage, or 0.
 	replayedID uint64
+	// missed has the names of the journal marks whose entries a replay had to drop; see journal_missed.go.
+	missed map[string]bool
 	// file is nil until the journal has a file.
 	file atomic.Pointer[journalFile]
 	// due receives a value when a half is full.
@@ -158,7 +160,7 @@ func (j *Journal) writeFrame() error {
 	}
 	defer j.frame.reset()
 	f, h := j.file.Load(), j.active
-	raw := j.frame.seal(h.salt, h.next)
+	raw := j.frame.seal(h, j.other.framesEnd)
 	if _, err := f.WriteAt(raw, h.next); errors.Is(noSpace(err), ErrNoSpace) {
 		h.next = h.end
 		return nil
@@ -169,6 +171,7 @@ func (j *Journal) writeFrame() error {
 		return j.fail(err)
 	}
 	h.next += int64(len(raw))
+	h.framesEnd = h.next
 	for _, t := range j.frame.tails {
 		h.logs[t.log] = struct{}{}
 		t.log.committed(t)
@@ -216,6 +219,9 @@ func (j *Journal) Checkpoint() (done bool, err error) {
 		logs = append(logs, l)
 	}
 	err = inParallel(logs, (*Log).flushCommitted)
+	if canRetry(err) {
+		return false, nil // the half stays full until the next checkpoint
+	}
 	j.writing.lock()
 	defer j.writing.unlock()
 	if err == nil && j.failure == nil {

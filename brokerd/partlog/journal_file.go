@@ -38,6 +38,8 @@ type journalFile struct {
 type journalHalf struct {
 	// start and end are positions in the file. next is the position of the next frame.
 	start, end, next int64
+	// framesEnd is the position after the last valid frame, or 0 if there is none.
+	framesEnd int64
 	// generation orders the halves.
 	generation uint64
 	// salt is random, and is part of each frame. So a new salt cancels all frames, and a producer cannot forge a frame
@@ -68,7 +70,7 @@ func (f *journalFile) free(h *journalHalf, generation uint64) error {
 	body := be.AppendUint64(be.AppendUint64(be.AppendUint64(be.AppendUint64(nil, f.id), uint64(f.size)), generation), salt)
 	block := make([]byte, journalBlock)
 	copy(block, sealEnvelope(journalMagic, body))
-	h.next, h.logs = h.end, nil
+	h.next, h.framesEnd, h.logs = h.end, 0, nil
 	for _, i := range [...]int64{h.tornCopy, 1 - h.tornCopy} {
 		if _, err := f.WriteAt(block, h.start+i*journalBlock); err != nil {
 			h.tornCopy = i

@@ -12,10 +12,10 @@ import (
 
 // A frame is one write to the journal. Zeros pad it to a multiple of journalBlock.
 //
-//	frame   CRC-32C of the rest (4)  length (4)  salt (8)  position in the file (8)  entries
+//	frame   CRC-32C of the rest (4)  length (4)  salt (8)  position in the file (8)  end of the other half (8)  entries
 //	entry   topic id (16)  partition (4)  mark (8)  segment (8)  position (8)  length (4)  record batches
 const (
-	frameHeaderBytes = 24
+	frameHeaderBytes = 32
 	entryHeaderBytes = 48
 	// frameBytesMax bounds the memory for a frame, and the time until its first log is durable.
 	frameBytesMax = 4 << 20
@@ -67,12 +67,13 @@ func (b *frameBuilder) add(t logTail) error {
 	return nil
 }
 
-// seal completes the header and the padding. The result is valid until reset.
-func (b *frameBuilder) seal(salt uint64, position int64) []byte {
+// seal completes the header and the padding, for the next frame of h. The result is valid until reset.
+func (b *frameBuilder) seal(h *journalHalf, otherEnd int64) []byte {
 	be := binary.BigEndian
 	be.PutUint32(b.raw[4:], uint32(len(b.raw)))
-	be.PutUint64(b.raw[8:], salt)
-	be.PutUint64(b.raw[16:], uint64(position))
+	be.PutUint64(b.raw[8:], h.salt)
+	be.PutUint64(b.raw[16:], uint64(h.next))
+	be.PutUint64(b.raw[24:], uint64(otherEnd))
 	be.PutUint32(b.raw, crc32.Checksum(b.raw[4:], castagnoli))
 	b.raw = append(b.raw, make([]byte, padded(int64(len(b.raw)))-int64(len(b.raw)))...)
 	return b.raw
@@ -101,6 +102,9 @@ func (f *journalFile) readFrame(h *journalHalf, position int64, buf []byte) ([]b
 	}
 	return buf, nil
 }
+
+// otherEndOf returns where the frames of the other half ended when a frame was written, or 0 if it had none.
+func otherEndOf(frame []byte) int64 { return int64(binary.BigEndian.Uint64(frame[24:])) }
 
 // decodeEntries returns the entries of a frame. They refer to its memory.
 func decodeEntries(frame []byte) ([]journalEntry, error) {

@@ -44,11 +44,23 @@ func (t logTail) bytes() int64 { return t.to - t.from }
 // DurableOffset returns the offset below which all records survive a power cut, in the segments or in the journal.
 func (l *Log) DurableOffset() int64 { return max(l.journaled.Load(), l.flushed.Load()) }
 
+// lockForCommit acquires l.writer, unless the log has left the journal or is being closed. A truncation or a close holds
+// that lock during fsyncs, and the other logs of the frame must not wait for those.
+func (l *Log) lockForCommit() bool {
+	if l.mark.Load() == nil || l.ending.Load() {
+		return false
+	}
+	l.writer.lock()
+	return true
+}
+
 // unjournaled returns the tail of the log. It returns false if no entry can continue the durable part (J1).
 func (l *Log) unjournaled() (logTail, bool) {
-	l.writer.lock()
+	if !l.lockForCommit() {
+		return logTail{}, false
+	}
 	defer l.writer.unlock()
-	m, active := l.mark, l.view.Load().active()
+	m, active := l.mark.Load(), l.view.Load().active()
 	if m == nil || m.segment != active || l.writable() != nil {
 		return logTail{}, false
 	}
@@ -57,9 +69,11 @@ func (l *Log) unjournaled() (logTail, bool) {
 
 // committed records that the journal has a tail on disk. If the log has left the journal meanwhile, the entry is cancelled.
 func (l *Log) committed(t logTail) {
-	l.writer.lock()
+	if !l.lockForCommit() {
+		return
+	}
 	defer l.writer.unlock()
-	if l.mark == t.mark {
+	if l.mark.Load() == t.mark {
 		t.mark.advance(t.segment, t.to, t.next)
 		l.journaled.Store(t.next)
 	}
@@ -85,7 +99,7 @@ func (l *Log) flushCommitted() error {
 func (l *Log) maybeJoinJournal(journal uint64) error {
 	l.disk.lock()
 	defer l.disk.unlock()
-	if l.mark != nil || l.writable() != nil || l.untouched.Load() {
+	if l.mark.Load() != nil || l.writable() != nil || l.untouched.Load() {
 		return nil
 	}
 	m := &journalMark{journal: journal, serial: randomID()}
@@ -95,7 +109,8 @@ func (l *Log) maybeJoinJournal(journal uint64) error {
 		return nil
 	}
 	l.writer.lock()
-	l.mark, l.view.Load().active().fresh = m, true // so the flush syncs the directory
+	l.mark.Store(m)
+	l.view.Load().active().fresh = true // so the flush syncs the directory
 	l.writer.unlock()
 	return l.flush()
 }
@@ -115,20 +130,21 @@ func (l *Log) createEmpty(name string) error {
 // leaveJournal flushes the log, and then cancels its entries (J2, J3). Call it before bytes of a segment change or are
 // deleted. A replay would otherwise bring the old bytes back. An error fails the log. l.disk must be held.
 func (l *Log) leaveJournal() error {
-	m := l.mark
+	m := l.mark.Load()
 	if m == nil {
 		return nil
 	}
 	l.writer.lock()
-	l.mark = nil // no commit counts from here on, so the flush covers all that did
+	l.mark.Store(nil) // no commit counts from here on, so the flush covers all that did
 	l.writer.unlock()
-	if err := l.flush(); err != nil {
-		return err
+	err := l.flush()
+	if err == nil {
+		err = l.removeDurably(m.name())
 	}
-	if err := l.removeDurably(m.name()); err != nil {
+	if err != nil && l.writable() == nil {
 		return l.fail("remove the journal mark of", err)
 	}
-	return nil
+	return err
 }
 
 // removeDurably removes a file from the log's directory, and syncs the directory.
@@ -142,19 +158,18 @@ func (l *Log) removeDurably(name string) error {
 // dropJournalMark removes the mark of a flushed log that is being closed. The clean mark follows, and syncs the directory.
 // l.disk and l.writer must be held.
 func (l *Log) dropJournalMark() error {
-	m := l.mark
+	m := l.mark.Swap(nil)
 	if m == nil {
 		return nil
 	}
-	l.mark = nil
 	return removeFile(l.opts.FS, filepath.Join(l.dir, m.name()))
 }
 
 // removeOldJournalMark removes a mark that Open has found. The replay has ended, so no entry names it any more. If it
-// belongs to a journal that was not replayed, the log may have lost durable records.
+// belongs to a journal that was not replayed into this log, the log may have lost durable records.
 func (l *Log) removeOldJournalMark(name string) error {
 	j := l.opts.Journal
-	if j == nil || !strings.HasPrefix(name, fmt.Sprintf("%s%016x-", journalMarkPrefix, j.replayedID)) {
+	if j == nil || j.missed[name] || !strings.HasPrefix(name, fmt.Sprintf("%s%016x-", journalMarkPrefix, j.replayedID)) {
 		l.recovered.JournalMissing = true
 		if err := l.removeCompleteMark(); err != nil {
 			return err

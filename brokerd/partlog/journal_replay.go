@@ -59,7 +59,10 @@ func OpenJournal(opts JournalOptions) (*Journal, Replayed, error) {
 	case r.Damage != nil:
 		err = opts.FS.Rename(name, filepath.Join(opts.Dir, DamagedJournalName))
 	default:
-		if err = r.file.freeAll(halves); err == nil {
+		if j.missed, err = r.saveMissed(); err == nil {
+			err = r.file.freeAll(halves)
+		}
+		if err == nil {
 			j.replayedID = r.file.id
 			j.use(r.file, halves)
 			return j, r.Replayed, nil
@@ -89,6 +92,8 @@ type replay struct {
 	file *journalFile
 	// logs maps the serial number of a journal mark to its log.
 	logs map[uint64]*replayedLog
+	// missed has the serial numbers of the logs without a directory, 8 bytes each.
+	missed []byte
 }
 
 // replayedLog is a log that has entries.
@@ -108,7 +113,7 @@ func (r *replay) run() (halves [2]*journalHalf, err error) {
 	readable, err := r.readHeaders()
 	for _, h := range readable {
 		if err == nil {
-			err = r.replayHalf(h)
+			err = r.replayHalf(h, readable[0])
 		}
 	}
 	var written []*handle
@@ -151,8 +156,8 @@ func (r *replay) readHeaders() (readable []*journalHalf, err error) {
 func (r *replay) damaged(err error) { r.Damage = cmp.Or(r.Damage, err) }
 
 // replayHalf replays the valid frames of a half. Only one frame is written at a time. So a power cut can tear only the
-// last one, and an invalid frame before a valid one is damage.
-func (r *replay) replayHalf(h *journalHalf) (err error) {
+// last one, and an invalid frame before a valid one is damage. That also holds if the valid one is in the newer half.
+func (r *replay) replayHalf(h, oldest *journalHalf) (err error) {
 	var frame []byte
 	for at, end := h.firstFrame(), h.firstFrame(); at < min(h.end, end+lookAheadBytes); {
 		if frame, err = r.file.readFrame(h, at, frame); err != nil {
@@ -165,6 +170,9 @@ func (r *replay) replayHalf(h *journalHalf) (err error) {
 		if at > end {
 			r.damaged(fmt.Errorf("%w: bytes %d to %d are not a valid frame", disk.ErrDamaged, end, at))
 		}
+		if want := otherEndOf(frame); h != oldest && oldest.framesEnd < want {
+			r.damaged(fmt.Errorf("%w: the frame that ends at byte %d is not valid", disk.ErrDamaged, want))
+		}
 		entries, err := decodeEntries(frame)
 		r.damaged(err)
 		for _, e := range entries {
@@ -173,7 +181,7 @@ func (r *replay) replayHalf(h *journalHalf) (err error) {
 			}
 		}
 		at += padded(int64(len(frame)))
-		end = at
+		end, h.framesEnd = at, at
 	}
 	return nil
 }
@@ -202,7 +210,8 @@ func (r *replay) apply(e journalEntry) error {
 		return err
 	}
 	r.Gaps = append(r.Gaps, JournalGap{Dir: l.dir, Offset: int64(binary.BigEndian.Uint64(e.batches))})
-	return RemoveCompleteMark(r.opts.FS, l.dir)
+	_, err = RemoveCompleteMark(r.opts.FS, l.dir)
+	return err
 }
 
 // logOf returns the log of an entry.
@@ -217,6 +226,10 @@ func (r *replay) logOf(e journalEntry) (*replayedLog, error) {
 	}
 	if !l.skipped {
 		r.Logs++
+	} else if _, err := r.opts.FS.ReadDir(l.dir); isNotExist(err) {
+		r.missed = binary.BigEndian.AppendUint64(r.missed, e.mark)
+	} else if err != nil {
+		return nil, err
 	}
 	r.logs[e.mark] = l
 	return l, nil

@@ -171,6 +171,7 @@ func TestDamageIsReportedAndEndsCompleteness(t *testing.T) {
 		{name: "no file", file: journalFile, want: "1 1 1*"},
 		{name: "a short segment", file: segment0, change: func([]byte) []byte { return nil }, want: "0 2* 1*", gaps: true},
 		{name: "no segment", file: segment0, want: "0 2* 1*", gaps: true},
+		{name: "a flushed header", file: segment0, change: flip(16), want: "0 2* 1*"},
 		{name: "a flushed batch", file: segment0, change: flip(100), want: "0 2* 1*"},
 	} {
 		s := mustTell(t, "a2 commit restart create a0 a1 commit")
@@ -331,8 +332,8 @@ func TestAJournalOfANewerFormatIsRefused(t *testing.T) {
 // start must find them unchanged.
 func FuzzJournal(f *testing.F) {
 	const frame = tinyJournal/2 + firstFrame
-	f.Add(uint16(frame+24+36), []byte{0, 0, 0, 1}, true)
-	f.Add(uint16(frame+24+44), []byte{0xff}, true)
+	f.Add(uint16(frame+32+36), []byte{0, 0, 0, 1}, true)
+	f.Add(uint16(frame+32+44), []byte{0xff}, true)
 	f.Add(uint16(frame+4), []byte{0, 0, 0, 30}, true)
 	f.Add(uint16(tinyJournal/2), bytes.Repeat([]byte{1}, 5000), false)
 	golden := goldenJournal(f)

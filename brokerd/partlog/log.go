@@ -61,7 +61,7 @@ type Log struct {
 	complete atomic.Bool
 
 	// mark is nil unless the log may use a journal. It changes only under both disk and writer.
-	mark *journalMark
+	mark atomic.Pointer[journalMark]
 
 	// next is the offset of the next batch. writer guards next, blank, producers and snapshot.
 	next int64

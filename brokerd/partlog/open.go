@@ -48,6 +48,8 @@ func (l *Log) prepareDir() ([]string, error) {
 		switch {
 		case strings.HasSuffix(name, tmpSuffix):
 			err = removeFile(fsys, filepath.Join(l.dir, name))
+		case name == removingName:
+			err = finishRemoval(fsys, l.dir)
 		case strings.HasPrefix(name, journalMarkPrefix):
 			err = l.removeOldJournalMark(name)
 		default:

@@ -56,7 +56,7 @@ func (l *Log) recover(c contents) error {
 	}
 	if reason != nil {
 		err = r.cut(bad, position, reason)
-	} else if r.meta.activeSize == cutPending {
+	} else if r.meta.activeSize == cutPending || !r.known {
 		err = r.shorten()
 	}
 	if err != nil {
@@ -214,6 +214,12 @@ func (r *recovery) cut(bad int, position int64, reason error) error {
 	if err := r.log.removeCompleteMarkAfterLoss(); err != nil {
 		return err
 	}
+	if m := r.meta; r.known && report.LostTo != NoOffset { // intact batches must not return
+		m.clean, m.activeSize = false, cutPending
+		if err := writeMeta(r.log.opts.FS, r.log.dir, m, true); err != nil {
+			return err
+		}
+	}
 	report.CutBytes = s.size.Load() - position
 	gone := r.segments[bad+1:]
 	if s.base != r.end && position == 0 {
@@ -272,21 +278,21 @@ func (r *recovery) shorten() error {
 func (r *recovery) lostTo(bad int, position int64) int64 {
 	lost := NoOffset
 	for _, s := range r.segments[bad:] {
-		err := s.scan(position, func(w *walker) error {
-			for {
-				h, err := w.header()
-				if err != nil {
-					return err
-				}
-				// Continue after a bad checksum, because intact batches may follow.
-				if w.checkCRC(h) == nil && h.LastOffset() >= r.end {
-					lost = max(lost, h.LastOffset())
-				}
-				w.skip(h)
-			}
-		})
 		// The scan always ends with an error: io.EOF or unreadable data.
-		_ = err
+		_ = s.scan(position, func(w *walker) (err error) {
+			for err == nil {
+				var h recordbatch.Header
+				if h, err = w.header(); errors.Is(err, ErrCorruptBatch) {
+					err = w.resync(r.end)
+				} else if err == nil {
+					if w.checkCRC(h) == nil && h.LastOffset() >= r.end {
+						lost = max(lost, h.LastOffset())
+					}
+					w.skip(h)
+				}
+			}
+			return err
+		})
 		position = 0
 	}
 	return lost

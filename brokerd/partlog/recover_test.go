@@ -55,6 +55,8 @@ func TestRecoveryCutsWhatIsNotAsWritten(t *testing.T) {
 		{"a flipped bit below good data", secondSegment, func(b []byte) []byte { b[batch+100] ^= 4; return b }, 8, 17, 4, 1},
 		{"a length of 2 GiB", secondSegment, func(b []byte) []byte { be.PutUint32(b[batch+8:], 1<<31-1); return b }, 8, 17, 4, 1},
 		{"a negative length", secondSegment, func(b []byte) []byte { be.PutUint32(b[batch+8:], 1<<31); return b }, 8, 17, 4, 1},
+		{"a damaged header in the last segment", thirdSegment, func(b []byte) []byte { clear(b[batch : batch+20]); return b }, 14, 17, 7, 0},
+		{"a long length in the last segment", thirdSegment, func(b []byte) []byte { b[batch+9] = 1; return b }, 14, 17, 7, 0},
 		{"a wrong base offset", secondSegment, func(b []byte) []byte { be.PutUint64(b[batch:], 9); return b }, 8, 17, 4, 1},
 		{"a leader epoch that falls", secondSegment, func(b []byte) []byte { be.PutUint32(b[2*batch+12:], 0); return b }, 10, 17, 5, 1},
 		{"magic 1", secondSegment, func(b []byte) []byte { b[batch+16] = 1; return b }, 8, 17, 4, 1},
@@ -308,3 +310,20 @@ func (d *sickDisk) Open(name string, create bool) (partlog.File, error) {
 }
 
 func (f sickFile) ReadAt([]byte, int64) (int, error) { return 0, f.err }
+
+// A recovery is killed before one of its changes. What the next recovery finds must be on disk.
+func TestBatchesThatRecoveryRemovedDoNotReturn(t *testing.T) {
+	for cut, err := 0, partlogtest.ErrPowerCut; err != nil; cut++ {
+		disk, batches := written(t, 9)
+		edit(t, disk, thirdSegment, flip(len(batches[0])+100))
+		wantError(t, disk.SyncDevice("/"), nil)
+		disk = disk.Kill()
+		disk.CutAfter(cut)
+		_, err = partlog.Open(dir, small(disk))
+		disk = disk.Kill()
+		mustOpen(t, small(disk))
+		if got := len(get(t, disk.PowerCut(), thirdSegment)); got != len(batches[0]) {
+			t.Fatalf("killed before change %d: the segment has %d bytes after a power cut, want %d", cut, got, len(batches[0]))
+		}
+	}
+}

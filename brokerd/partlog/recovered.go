@@ -22,8 +22,8 @@ type Recovered struct {
 	LostTo int64
 	// Repaired lists the files that were missing or damaged and have been rebuilt.
 	Repaired []string
-	// JournalMissing is true if the log was using a journal that is missing or damaged now. After a power cut, the log may
-	// lack durable records.
+	// JournalMissing is true if the log was using a journal that is missing or damaged now, or was away during its replay.
+	// After a power cut, the log may lack durable records.
 	JournalMissing bool
 }
 

@@ -1,10 +1,12 @@
 package partlog
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"sync"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -15,6 +17,8 @@ const (
 	seekWindowBytes = 8 << 10
 	// scanWindowBytes is the buffer size for scanning a whole segment.
 	scanWindowBytes = 256 << 10
+	// magicPosition is the place of the magic byte in a batch.
+	magicPosition = 16
 )
 
 // walker iterates over the batches of a segment. It uses a buffer of fixed size, so a corrupt length cannot cause a
@@ -25,8 +29,8 @@ const (
 //	base offset 8 | length 4 | leader epoch 4 | magic 1 | CRC 4 | rest of the header 40 | records
 //	                                                            |<----- covered by the CRC ----->|
 //
-// There is no marker to search for, so a damaged length ends the walk. limit is fixed when the walker is created,
-// so it never sees a concurrent append.
+// A damaged header ends the walk; see also resync. limit is fixed when the walker is created, so it never sees a
+// concurrent append.
 type walker struct {
 	file io.ReaderAt
 	// position is where the next batch begins, limit where the segment ends.
@@ -68,6 +72,22 @@ func (w *walker) header() (recordbatch.Header, error) {
 
 // skip advances past the batch with header h.
 func (w *walker) skip(h recordbatch.Header) { w.position += h.Size() }
+
+// resync advances from an invalid header to the next bytes that look like the header of a batch after offset, or to the
+// end. Records can contain such bytes too, so the result may only be used for reports.
+func (w *walker) resync(offset int64) error {
+	for w.position++; w.position+recordbatch.HeaderBytes <= w.limit; w.position++ {
+		b, err := w.bytes(w.position, recordbatch.HeaderBytes)
+		if err != nil {
+			return err
+		}
+		if base := int64(binary.BigEndian.Uint64(b)); base > offset && base-offset <= math.MaxInt32 && b[magicPosition] == 2 {
+			return nil
+		}
+	}
+	w.position = w.limit
+	return nil
+}
 
 // checkCRC verifies the checksum of the next batch, which has header h.
 func (w *walker) checkCRC(h recordbatch.Header) error {

@@ -237,7 +237,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 		}
 	}
 	if log.Recovered().JournalMissing {
-		d.journalDamaged(fmt.Sprintf("%s-%d was using a journal that is missing", topic, id.Partition))
+		d.journalDamaged(fmt.Sprintf("%s-%d has missed the replay of its journal: the journal or the log was moved or deleted", topic, id.Partition))
 	}
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.host, p.dir = d.host, d

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/loglimit"
 )
 
 // Directory is one of the broker's log directories (Kafka's JBOD, KIP-858).
@@ -48,8 +50,9 @@ type directory struct {
 	// failure is the error that took the directory offline.
 	failure atomic.Pointer[error]
 	// broken receives the directory when it fails. It has one slot for each directory, so a send never blocks.
-	broken chan<- *directory
-	logger hclog.Logger
+	broken   chan<- *directory
+	logger   hclog.Logger
+	warnings loglimit.Logger
 	// committer flushes the logs of this directory.
 	committer *committer
 	journal   directoryJournal
@@ -109,7 +112,7 @@ func (m *Manager) openDirectories() error {
 	broken := make(chan *directory, len(m.cfg.Directories))
 	m.broken = broken
 	for _, c := range m.cfg.Directories {
-		d := &directory{Directory: c, broken: broken, logger: m.logger, diskSpace: m.cfg.Space, fs: m.cfg.Log.FS}
+		d := &directory{Directory: c, broken: broken, logger: m.logger, warnings: loglimit.New(m.logger, time.Minute), diskSpace: m.cfg.Space, fs: m.cfg.Log.FS}
 		d.committer = newCommitter(d, &m.counters)
 		d.host, d.space.changes = m.newHost(d), &m.spaceChanges
 		m.dirs = append(m.dirs, d)

@@ -111,9 +111,13 @@ func (p *Partition) flush() {
 	err, refused := p.flushLog(p.log), false
 	if err == nil && complete != p.log.Complete() {
 		err = p.log.SetComplete(complete)
-		refused = !errors.Is(err, partlog.ErrStorage) && (errors.Is(err, partlog.ErrNoSpace) || outOfFiles(err))
+		refused = !errors.Is(err, partlog.ErrStorage) && errors.Is(err, partlog.ErrNoSpace)
 	}
 	p.dir.pending().End(began)
+	if outOfFiles(err) && !errors.Is(err, partlog.ErrStorage) {
+		p.dir.awaitFiles(err)
+		err = nil // endFlush queues the flush again
+	}
 
 	p.mu.Lock()
 	if refused {

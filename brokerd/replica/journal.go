@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
@@ -67,31 +69,35 @@ func (m *Manager) AllowJournal(path string) {
 	}
 }
 
-// ReplayJournal writes the records in the journal of a log directory to their logs. A tool calls it before it changes the
-// logs of a stopped broker.
-func ReplayJournal(path string) error {
-	j, _, err := partlog.OpenJournal(journalOptions(path, partlog.Options{}))
+// ReplayJournal writes the records in the journal of a log directory to their logs, and logs damage. A tool calls it before
+// it changes the logs of a stopped broker.
+func ReplayJournal(path string, logger hclog.Logger) error {
+	j, replayed, err := partlog.OpenJournal(journalOptions(path, partlog.Options{}))
 	if err != nil {
 		return err
 	}
+	(&directory{Directory: Directory{Path: path}, logger: logger}).reportReplay(replayed)
 	return j.Close()
 }
 
 // RemoveCompleteMarks durably removes the complete marks of all logs in a log directory, for example because it may be a
-// stale copy. fsys may be nil.
-func RemoveCompleteMarks(fsys partlog.FS, path string) error {
+// stale copy. It returns their number. fsys may be nil.
+func RemoveCompleteMarks(fsys partlog.FS, path string) (removed int, err error) {
 	dir := filepath.Join(path, stray.PartitionsDir)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return 0, nil
 	}
 	for _, e := range entries {
-		// A log that cannot be opened reports no mark either.
-		if failed := partlog.RemoveCompleteMark(fsys, filepath.Join(dir, e.Name())); !unreadable(failed) || outOfFiles(failed) {
-			err = cmp.Or(err, failed)
+		if _, other := stray.ParsePartitionName(e.Name()); other != nil || e.Type().IsRegular() {
+			continue
+		}
+		had, failed := partlog.RemoveCompleteMark(fsys, filepath.Join(dir, e.Name()))
+		if err = cmp.Or(err, failed); had {
+			removed++
 		}
 	}
-	return err
+	return removed, err
 }
 
 func journalOptions(path string, log partlog.Options) partlog.JournalOptions {
@@ -110,17 +116,21 @@ func (m *Manager) openJournal(d *directory) error {
 	}
 	d.journal.Journal, d.journal.wanted = j, make(chan struct{}, 1)
 	d.journal.afterFlushes = cmp.Or(m.cfg.Journal.AfterFlushes, journalAfterFlushes)
+	d.reportReplay(replayed)
+	return nil
+}
+
+func (d *directory) reportReplay(replayed partlog.Replayed) {
 	if replayed.Logs > 0 {
-		m.logger.Info("journal replayed", "dir", d.Path, "logs", replayed.Logs, "bytes", replayed.Bytes)
+		d.logger.Info("journal replayed", "dir", d.Path, "logs", replayed.Logs, "bytes", replayed.Bytes)
 	}
 	if replayed.Damage != nil {
 		d.journalDamaged(fmt.Sprintf("the journal was kept as %s: %v", partlog.DamagedJournalName, replayed.Damage))
 	}
 	for _, gap := range replayed.Gaps {
-		m.logger.Error("log has lost records before those in the journal", "log", gap.Dir, "journal_offset", gap.Offset)
+		d.logger.Error("log has lost records before those in the journal", "log", gap.Dir, "journal_offset", gap.Offset)
 		d.journalDamaged(fmt.Sprintf("the journal has records of %s from offset %d on, but the log has lost earlier ones", filepath.Base(gap.Dir), gap.Offset))
 	}
-	return nil
 }
 
 // journalDamaged reports the first damage.

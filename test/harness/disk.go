@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"syscall"
 	"testing"
 
@@ -186,8 +187,7 @@ func (d *Disk) MakeReadOnly() error {
 
 // Reboot mounts what has reached the device, as a machine does after a power cut. The node must not be running.
 //
-// It mounts a copy of the image, because the old file system may live on in another mount namespace. It removes a
-// broker's boot mark, because the boot id of this machine has not changed.
+// It mounts a copy of the image, because the old file system may live on in another mount namespace.
 func (d *Disk) Reboot() error {
 	next := d.image() + ".next"
 	if err := d.unmount(); err != nil {
@@ -199,7 +199,30 @@ func (d *Disk) Reboot() error {
 	if err := errors.Join(os.Rename(next, d.image()), d.mount()); err != nil {
 		return err
 	}
-	return d.removeFile("boot")
+	return d.ageBootMark()
+}
+
+// ageBootMark gives a broker's boot mark another boot id, because the id of this machine has not changed. It overwrites
+// the file in place, which also works on a full disk.
+func (d *Disk) ageBootMark() error {
+	const magic = "SBBT"
+	path := filepath.Join(d.path, "boot")
+	version, payload, err := disk.ReadSealed(path, magic, 1<<10)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	sealed, err := disk.Seal(magic, version, regexp.MustCompile(`"boot_id":"\w`).ReplaceAll(payload, []byte(`"boot_id":"x`)))
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(sealed)
+	return errors.Join(err, f.Close())
 }
 
 // Freeze blocks all writes until Thaw, like a disk that hangs. A process that waits for the disk cannot be killed.
