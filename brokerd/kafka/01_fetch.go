@@ -62,7 +62,7 @@ const (
 	fetchWaitMax = time.Minute
 )
 
-func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
+func (s *Server) fetch(_ context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
 	// Topics without partitions would only hold memory while the fetch waits.
 	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return len(t.Partitions) == 0 })
 	resp := newResponse[*kmsg.FetchResponse](req)
@@ -83,7 +83,7 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 		}
 	}
 	if allowed {
-		s.readFetch(ctx, c, fetchCall{req, ask, refusals}, resp)
+		s.readFetch(c, fetchCall{req, ask, refusals}, resp)
 	}
 	return resp, nil
 }
@@ -106,7 +106,7 @@ type fetched struct {
 
 // readFetch reads the partitions, waits for records if necessary, and fills resp. It does not use the decoded request after
 // the wait, so that a large one can be garbage collected meanwhile.
-func (s *Server) readFetch(ctx context.Context, c *call, f fetchCall, resp *kmsg.FetchResponse) {
+func (s *Server) readFetch(c *call, f fetchCall, resp *kmsg.FetchResponse) {
 	req, ask, refusals, rack, isolation := f.req, f.ask, f.refusals, f.req.Rack, f.req.IsolationLevel
 	consumer := ask.ReplicaID == replica.ConsumerReplicaID
 	if c.conn.fetching.counters = &s.counters.followerFetches; consumer {
@@ -119,10 +119,8 @@ func (s *Server) readFetch(ctx context.Context, c *call, f fetchCall, resp *kmsg
 	if consumer && s.config.FollowerReads && resp.Version >= rackFetchVersion {
 		ask.AnyReplica, ask.Near = true, s.near(rack, c.listener)
 	}
-	ctx, yielded := yieldMemory(ctx, c.frame)
+	ctx, yielded := yieldMemory(c.conn.polling, c.frame)
 	defer yielded()
-	ctx, cancel := s.untilDraining(ctx)
-	defer cancel()
 	var got fetched
 	switch session := c.conn.session; {
 	case session == nil:

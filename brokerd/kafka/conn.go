@@ -46,6 +46,8 @@ type conn struct {
 	// nc is the socket, for deadlines and for closing it. Data goes through br and send, which add TLS.
 	nc       net.Conn
 	listener string
+	// peer is the host:port of the client.
+	peer string
 	// number counts the server's connections from 1, in the order in which it accepted them (I28).
 	number uint64
 	identity
@@ -61,6 +63,11 @@ type conn struct {
 	origin  netip.Prefix
 	// br buffers reads from the connection. While a handler runs, only the goroutine started by watch may use it.
 	br *bufio.Reader
+	// watcher starts that goroutine, which sends to watched at its end.
+	watcher *time.Timer
+	watched chan struct{}
+	// polling is the context of long polls. It ends with the connection, or when shutdown begins.
+	polling context.Context
 	// trusted is set after the first valid request. Stricter size and idle limits apply until then.
 	trusted bool
 	// resets is set while closing the connection sends a TCP reset; see resetOnClose.
@@ -101,7 +108,7 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 	address := addressOf(nc.RemoteAddr())
 	return &conn{
 		server: s, nc: nc, listener: listener, number: s.accepted.Add(1), identity: identity{principal: anonymous}, security: s.secured[listener],
-		address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
+		peer: nc.RemoteAddr().String(), address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
 	}
 }
 
@@ -110,6 +117,9 @@ func (c *conn) serve(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.pipeline.cancel = cancel
+	polling, endPolling := c.server.untilDraining(ctx)
+	defer endPolling()
+	c.polling = polling
 	defer func() { c.endPipeline(err) }()
 	defer c.closeSession()
 	if err := c.handshake(ctx); err != nil {
@@ -244,8 +254,10 @@ func (c *conn) readPrefix() (int, wire.RequestHeader, error) {
 	if err != nil {
 		return 0, wire.RequestHeader{}, readError(err)
 	}
-	if err := c.expectBytes(paceWindow); err != nil {
-		return 0, wire.RequestHeader{}, err
+	if c.br.Buffered() < size {
+		if err := c.expectBytes(paceWindow); err != nil {
+			return 0, wire.RequestHeader{}, err
+		}
 	}
 	if size < wire.RequestPrefixBytes {
 		return 0, wire.RequestHeader{}, fmt.Errorf("%w: request of %d bytes", wire.ErrMalformed, size)
@@ -335,8 +347,8 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if req.api.detached {
 		req.frame.releaseBytes()
 	}
-	ctx, done := c.watch(ctx)
-	defer done()
+	c.watch()
+	defer c.endWatch()
 	if !req.api.early {
 		if err := c.server.awaitOpen(ctx); err != nil {
 			return nil, err
@@ -366,35 +378,35 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		c.usage.addHandlerTime(req.api.api, took)
 	}()
 	return req.api.serve(ctx, c.server, &call{
-		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, items: items, conn: c,
+		header: req.header, listener: c.listener, peer: c.peer, server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, items: items, conn: c,
 	}, body)
 }
 
-// watch returns a context that is canceled when the peer disconnects, and a function to call after the handler returns.
+// watch cancels the connection's context if the peer disconnects before endWatch.
 //
 // Most requests finish within watchDelay and never start the watcher. For the others, it peeks at the next byte to
 // detect a closed connection. It cannot see past a pipelined request, so every wait also has its own timeout.
-func (c *conn) watch(parent context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancel(parent)
+func (c *conn) watch() {
 	_ = c.nc.SetReadDeadline(time.Time{}) // fails only on a closed connection, which the next read reports
-	watched := make(chan struct{})
-	timer := time.AfterFunc(watchDelay, func() {
-		defer close(watched)
-		if _, err := c.br.Peek(1); err != nil && !isTimeout(err) {
-			cancel()
-		}
-	})
-	return ctx, func() {
-		if !timer.Stop() {
-			_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // interrupt the watcher's Peek
-			<-watched
-		}
-		cancel()
+	if c.watcher != nil {
+		c.watcher.Reset(watchDelay)
+		return
 	}
+	c.watched = make(chan struct{})
+	c.watcher = time.AfterFunc(watchDelay, func() {
+		if _, err := c.br.Peek(1); err != nil && !isTimeout(err) {
+			c.pipeline.cancel()
+		}
+		c.watched <- struct{}{}
+	})
 }
 
-// peer is the host:port of the client.
-func (c *conn) peer() string { return c.nc.RemoteAddr().String() }
+func (c *conn) endWatch() {
+	if !c.watcher.Stop() {
+		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // interrupt the watcher's Peek
+		<-c.watched
+	}
+}
 
 // addressOf returns the IP address of a peer, or zero for a non-IP connection.
 func addressOf(peer net.Addr) netip.Addr {

@@ -164,11 +164,16 @@ func (c *conn) readPiece(f *frame, size int, deadline time.Time) error {
 	if !deadline.IsZero() {
 		within = min(within, time.Until(deadline))
 	}
-	return c.readPaced(f, size, within, func() (bool, error) {
+	read := func() (bool, error) {
 		n, err := c.br.Read(f.bytes[len(f.bytes):end])
 		f.bytes = f.bytes[:len(f.bytes)+n]
 		return len(f.bytes) == end, err
-	})
+	}
+	if c.br.Buffered() >= size-len(f.bytes) { // the frame has arrived, so it needs no timeout
+		_, err := read()
+		return err
+	}
+	return c.readPaced(f, size, within, read)
 }
 
 // readPaced calls read until it reports done or the time is up. It gives up earlier if the frame has used up its slack

@@ -123,7 +123,7 @@ func (c *conn) authenticated(user string, byToken bool) {
 		c.tls.KeepAfterExpiry()
 	}
 	c.security.succeeded.Add(1)
-	c.server.logger.Debug("client authenticated", "client", c.peer(), "listener", c.listener, "principal", user)
+	c.server.logger.Debug("client authenticated", "client", c.peer, "listener", c.listener, "principal", user)
 }
 
 // isRegisteredBroker reports whether the client's certificate names a broker that is registered now.

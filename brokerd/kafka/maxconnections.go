@@ -131,5 +131,5 @@ func (s *Server) aboveLimits() map[*conn]error {
 // reportRefused counts and logs a connection that is closed at a limit.
 func (s *Server) reportRefused(c *conn, reason error) {
 	s.counters.refused.Add(1)
-	s.limited.Warn("connection refused", "client", c.peer(), "reason", reason)
+	s.limited.Warn("connection refused", "client", c.peer, "reason", reason)
 }

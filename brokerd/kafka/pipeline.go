@@ -22,7 +22,7 @@ const (
 type pipeline struct {
 	// pending has a channel for each response, oldest first. It is closed after the write.
 	pending []chan struct{}
-	// cancel ends the waits of all pending responses. Any goroutine may call it.
+	// cancel ends the waits of the handler and of all pending responses. Any goroutine may call it.
 	cancel context.CancelFunc
 }
 
@@ -55,7 +55,7 @@ func (p *pipeline) drainTo(n int) {
 func (c *conn) respondLater(respond func() error) {
 	c.pipeline.add(func() {
 		if err := c.server.panics.Catch("Produce response", respond); err != nil {
-			c.server.logger.Trace("cannot send a response", "client", c.peer(), "error", err)
+			c.server.logger.Trace("cannot send a response", "client", c.peer, "error", err)
 			_ = c.nc.Close() // the connection's next read fails
 			c.pipeline.cancel()
 		}

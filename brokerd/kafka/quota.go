@@ -227,8 +227,8 @@ func (c *conn) throttle(ctx context.Context, pause time.Duration) {
 	if pause <= 0 {
 		return
 	}
-	ctx, done := c.watch(ctx)
-	defer done()
+	c.watch()
+	defer c.endWatch()
 	if idle := c.server.limits.IdleTimeout; idle > 0 {
 		pause = min(pause, idle)
 	}

@@ -19,7 +19,7 @@ func (c *conn) resetOnClose(reset bool) {
 		linger = 0
 	}
 	if err := tcp.SetLinger(linger); err != nil {
-		c.server.logger.Trace("cannot set SO_LINGER", "client", c.peer(), "error", err)
+		c.server.logger.Trace("cannot set SO_LINGER", "client", c.peer, "error", err)
 	}
 }
 

@@ -34,7 +34,7 @@ func (c *conn) write(req request, resp kmsg.Response) error {
 		}
 		defer unsent.remove(c)
 		for _, oldest := range unsent.add(c, int64(unbudgeted), c.server.limits.AnswerBytesMax/unsentPart) {
-			c.server.limited.Warn("connection closed: memory is low, and the client has not read a large response", "address", oldest.peer())
+			c.server.limited.Warn("connection closed: memory is low, and the client has not read a large response", "address", oldest.peer)
 			_ = oldest.nc.Close() // its blocked write returns the error
 		}
 	}
@@ -92,7 +92,7 @@ func (c *conn) closeWhenContended(b *budget, patience time.Duration) (written fu
 	done := make(chan struct{})
 	timer := time.AfterFunc(patience, func() {
 		if b.awaitContention(time.Second, done) {
-			c.server.limited.Warn("connection closed: memory is low, and the client reads its responses too slowly", "address", c.peer())
+			c.server.limited.Warn("connection closed: memory is low, and the client reads its responses too slowly", "address", c.peer)
 			_ = c.nc.Close() // the blocked write returns the error
 		}
 	})

@@ -164,7 +164,7 @@ func (s *Server) CloseRevoked(d *fsm.Delta, img *fsm.Image) {
 	s.eachConn(func(c *conn) {
 		if login := c.sasl.login.Load(); login != nil && login.Revoked(img) {
 			c.security.revoked.Add(1)
-			s.limited.Warn("connection closed: its credential was revoked", "client", c.peer(), "principal", login.Principal)
+			s.limited.Warn("connection closed: its credential was revoked", "client", c.peer, "principal", login.Principal)
 			_ = c.nc.Close() // its goroutine sees the error of its next read or write
 		}
 	})
@@ -178,7 +178,7 @@ func (c *conn) logAuthenticationFailure(err error) bool {
 	failure, ok := errors.AsType[*authenticationError](err)
 	if ok {
 		c.security.failed.Add(1)
-		c.server.limited.WarnKind(failure.step, "authentication failed", "client", c.peer(), "listener", c.listener, "error", failure)
+		c.server.limited.WarnKind(failure.step, "authentication failed", "client", c.peer, "listener", c.listener, "error", failure)
 	}
 	return ok
 }

@@ -240,7 +240,7 @@ func (s *Server) run(c *conn) {
 	defer func() {
 		c.close()
 		if p := recover(); p != nil {
-			s.panics.Report("Kafka request from "+c.peer(), p)
+			s.panics.Report("Kafka request from "+c.peer, p)
 		}
 	}()
 	s.logEnd(c, c.serve(s.closing))
@@ -258,11 +258,11 @@ func (s *Server) logEnd(c *conn, err error) {
 		return
 	}
 	if errors.Is(err, errGone) {
-		s.logger.Trace("connection ended", "client", c.peer(), "reason", err)
+		s.logger.Trace("connection ended", "client", c.peer, "reason", err)
 		return
 	}
 	if errors.Is(err, errLateRequest) { // also the normal result of a coordinator's move
-		s.logger.Debug("connection closed", "client", c.peer(), "reason", err)
+		s.logger.Debug("connection closed", "client", c.peer, "reason", err)
 		return
 	}
 	s.counters.broken.Add(1)
@@ -271,23 +271,23 @@ func (s *Server) logEnd(c *conn, err error) {
 	var slow *slowFrameError
 	switch {
 	case errors.As(err, &slow):
-		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer(), "received_bytes", slow.arrived, "size", slow.size)
+		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer, "received_bytes", slow.arrived, "size", slow.size)
 	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:
-		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "client", c.peer(), "listener", c.listener,
+		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "client", c.peer, "listener", c.listener,
 			"fix", "set security.protocol=PLAINTEXT or SASL_PLAINTEXT in the client, or connect to a listener with TLS")
 		c.rejectTLS()
 	case errors.As(err, &size) && size.Size == httpGetPrefix:
-		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "client", c.peer(), "listener", c.listener,
+		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "client", c.peer, "listener", c.listener,
 			"fix", "use the admin port for health checks and metrics")
 	case errors.As(err, &size):
-		s.limited.Warn("connection closed: bad frame size", "client", c.peer(), "size", size.Size, "limit", size.Limit)
+		s.limited.Warn("connection closed: bad frame size", "client", c.peer, "size", size.Size, "limit", size.Limit)
 	case errors.As(err, &unsupported):
 		h := unsupported.header
-		s.limited.Warn("connection closed: API or version is not supported", "client", c.peer(), "client_id", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
+		s.limited.Warn("connection closed: API or version is not supported", "client", c.peer, "client_id", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
 	case errors.Is(err, wire.ErrMalformed):
-		s.limited.Warn("connection closed: malformed request", "client", c.peer(), "error", err)
+		s.limited.Warn("connection closed: malformed request", "client", c.peer, "error", err)
 	default:
-		s.limited.Warn("connection closed", "client", c.peer(), "error", err)
+		s.limited.Warn("connection closed", "client", c.peer, "error", err)
 	}
 }
 

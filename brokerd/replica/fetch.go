@@ -77,6 +77,9 @@ type readPass struct {
 // The price is that each pass reads the records again. A last pass runs after MaxWait, to return what has arrived even
 // if it is less than MinBytes.
 func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, read func() readPass) []FetchResult {
+	if pass.complete && pass.needed == 0 {
+		return pass.results
+	}
 	ctx, cancel := context.WithTimeout(ctx, req.MaxWait)
 	defer cancel()
 	for {

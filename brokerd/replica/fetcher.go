@@ -259,6 +259,8 @@ func (f *fetcher) cause(ctx context.Context, err error) error {
 
 func (f *fetcher) connect(ctx context.Context) (err error) {
 	if f.conn == nil {
+		ctx, cancel := context.WithTimeout(ctx, f.m.cfg.FetchWaitMax+fetchGrace)
+		defer cancel()
 		f.conn, err = f.dial(ctx)
 	}
 	return err

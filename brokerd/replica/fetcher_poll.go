@@ -30,11 +30,10 @@ type poll struct {
 // The request must not wait if partitions were added after the round was built. Nor must the first one of a connection,
 // because only its response opens the session.
 func (f *fetcher) beginPoll(ctx context.Context) (_ context.Context, mayWait bool, end func()) {
-	ctx, cancel := context.WithTimeout(ctx, f.m.cfg.FetchWaitMax+fetchGrace)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.outdated || f.conn == nil {
-		return ctx, false, cancel
+		return ctx, false, func() {}
 	}
 	ctx, interrupt := context.WithCancelCause(ctx)
 	f.poll = poll{interrupt: interrupt, inSession: f.session.id != 0}
@@ -43,7 +42,6 @@ func (f *fetcher) beginPoll(ctx context.Context) (_ context.Context, mayWait boo
 		f.poll = poll{}
 		f.mu.Unlock()
 		interrupt(nil)
-		cancel()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -156,10 +157,9 @@ func (c *Conn) Close() error {
 	return c.closeErr
 }
 
-// exchange runs roundTrip, and closes the connection if ctx ends or the timeout passes. The caller must hold inUse.
+// exchange runs roundTrip within the timeout, and closes the connection if ctx ends. The caller must hold inUse.
 func (c *Conn) exchange(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
-	defer cancel()
+	_ = c.nc.SetDeadline(time.Now().Add(c.opts.Timeout)) // fails only on a closed connection, which the write reports
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	var resp kmsg.Response
 	err := c.maybeLogIn(ctx)
@@ -174,12 +174,14 @@ func (c *Conn) exchange(ctx context.Context, req kmsg.Request, buffer func() *[]
 		return resp, nil
 	case c.isClosed():
 		return nil, ErrConnClosed
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil, context.DeadlineExceeded
 	default:
 		return nil, err
 	}
 }
 
-// roundTrip does the I/O of one request. Only closing the connection interrupts it.
+// roundTrip does the I/O of one request.
 func (c *Conn) roundTrip(req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
 	c.correlationID++
 	if _, err := c.nc.Write(FormatRequest(req, c.opts.ClientID, c.correlationID)); err != nil {

@@ -43,6 +43,8 @@ func (c *Conn) maybeLogIn(ctx context.Context) error {
 		return nil
 	}
 	c.loggedIn = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
+	defer cancel()
 	if err := c.logIn(ctx); err != nil {
 		return fmt.Errorf("log in with %s: %w", c.opts.SASL.Name(), err)
 	}
