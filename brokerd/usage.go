@@ -107,7 +107,7 @@ func (r *usageReporter) addChanges(req *controllerv1.ReportUsageRequest, sizes [
 		count++
 		return true
 	}
-	for _, s := range sizes {
+	for s := range sleep.Spread(sizes) {
 		if was, ok := r.sent[s.ID]; (!ok || max(s.Bytes-was, was-s.Bytes) > was/usageShare) && add(s.ID, s.Bytes) {
 			r.sent[s.ID] = s.Bytes
 		}

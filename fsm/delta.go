@@ -87,7 +87,7 @@ func (d *Delta) sort() {
 	slices.Sort(d.Controllers)
 	slices.Sort(d.Voters)
 	slices.SortFunc(d.Marks, compareMarks)
-	slices.SortFunc(d.Recoveries, comparePartitions)
+	slices.SortFunc(d.Recoveries, PartitionID.Compare)
 	slices.Sort(d.Features)
 }
 

@@ -86,7 +86,7 @@ var (
 	byName      = compareFunc[string](cmp.Compare[string])
 	byResource  = compareFunc[ConfigResource](compareResources)
 	byMark      = compareFunc[MarkKey](compareMarks)
-	byPartition = compareFunc[PartitionID](comparePartitions)
+	byPartition = compareFunc[PartitionID](PartitionID.Compare)
 )
 
 func newIndex() index {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -19,6 +20,11 @@ type PartitionID struct {
 	Topic UUID
 	// Partition is the index within the topic, starting at 0.
 	Partition int32
+}
+
+// Compare orders partitions by topic id and index. The result is as for [cmp.Compare].
+func (id PartitionID) Compare(other PartitionID) int {
+	return cmp.Or(byUUID(id.Topic, other.Topic), cmp.Compare(id.Partition, other.Partition))
 }
 
 // Partition is the state of one partition, like Kafka's PartitionRegistration. Images return copies, which the caller

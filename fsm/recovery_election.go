@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -167,8 +166,4 @@ func (img *Image) RecoveryElections() iter.Seq2[PartitionID, *RecoveryElection] 
 			}
 		}
 	}
-}
-
-func comparePartitions(a, b PartitionID) int {
-	return cmp.Or(byUUID(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // The checkpoint file is described in docs/internals/formats/high-watermarks.md. It may be out of date after a crash. That is
@@ -53,7 +54,7 @@ func (m *Manager) checkpoint() error {
 // checkpoint replaces the file only if a value changed, so an idle broker does not write to disk.
 func (d *directory) checkpoint(held []*Partition) error {
 	d.encoded = appendHighWatermarks(d.encoded[:0], func(yield func(fsm.PartitionID, int64) bool) {
-		for _, p := range held {
+		for p := range sleep.Spread(held) {
 			if p.dir != d {
 				continue
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // plainBytesMax limits the decompressed size of a record batch, so that a small batch cannot exhaust memory.
@@ -74,11 +75,14 @@ func (m *Manager) cleanRate() int64 {
 // cleanDirty compacts logs until none is dirty enough. A log with more keys than fit in CleanMemory needs several
 // passes. If a pass fails or makes no progress, the log is skipped until the next call.
 func (m *Manager) cleanDirty(ctx context.Context) {
-	skipped := map[*Partition]bool{}
+	compacted, skipped := m.compactedPartitions(), map[*Partition]bool{}
 	limiter := rate.NewLimiter(rate.Limit(m.cleanRate()), cleanBurstBytes)
 	pace := limitRate(ctx, limiter)
-	for ctx.Err() == nil && m.mayDelete() {
-		p, policy := m.dirtiest(skipped)
+	for listed := time.Now(); ctx.Err() == nil && m.mayDelete(); {
+		if time.Since(listed) >= DefaultCleanInterval { // a busy cleaner must also find new partitions
+			compacted, listed = m.compactedPartitions(), time.Now()
+		}
+		p, policy := m.dirtiest(compacted, skipped)
 		if p == nil {
 			return
 		}
@@ -105,13 +109,25 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 	}
 }
 
+// compactedPartitions returns the partitions whose cleanup.policy includes compact.
+func (m *Manager) compactedPartitions() (list []*Partition) {
+	for p := range sleep.Spread(m.openPartitions()) {
+		p.mu.Lock()
+		if p.settings.Compact {
+			list = append(list, p)
+		}
+		p.mu.Unlock()
+	}
+	return list
+}
+
 // dirtiest returns the log with the highest dirty ratio among those that exceed min.cleanable.dirty.ratio or
 // max.compaction.lag.ms, or nil. See Kafka's LogCleanerManager.grabFilthiestCompactedLog.
-func (m *Manager) dirtiest(skipped map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
+func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
 	var best *Partition
 	var bestPolicy partlog.CleanPolicy
 	img, now, most := m.applied.Load(), time.Now(), 0.0
-	for _, p := range m.openPartitions() {
+	for _, p := range compacted {
 		s, policy, ok := p.cleanPolicy(img)
 		if !ok || skipped[p] {
 			continue

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -182,7 +183,7 @@ func (m *Manager) FailedReplicas() map[fsm.PartitionID]error {
 	m.mu.RLock()
 	failed, closed := maps.Clone(m.unopened), m.closed
 	m.mu.RUnlock()
-	for _, p := range m.openPartitions() {
+	for p := range sleep.Spread(m.openPartitions()) {
 		switch err, d := p.failure.Load(), p.damaged(); {
 		case closed || p.offline() || err != nil && errors.Is(*err, ErrUnknownPartition): // the last one was removed meanwhile
 		case err != nil:

@@ -14,7 +14,7 @@ const sessionsPerFollowerMax = 8
 // FetchSession is the leader's side of a follower's fetch session. A partition becomes inactive when the follower is in the
 // ISR and has received all records, the high watermark and the log start offset.
 //
-// A follower outside the ISR keeps the partition active, because only a fetch can trigger the proposal to add it.
+// A follower outside the ISR keeps the partition active until it is proposed, because only a fetch triggers that proposal.
 type FetchSession struct {
 	session
 	follower int32

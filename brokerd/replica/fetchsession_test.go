@@ -79,6 +79,20 @@ func TestASessionNoticesISRAndLeaderChanges(t *testing.T) {
 	})
 }
 
+func TestAProposedFollowerIsReadAgainOnlyAfterARejection(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		s.change(s.p.id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})
+		s.fetch()
+		if got := s.fetch(); len(got) != 0 || len(s.session.positions) != 0 {
+			t.Fatalf("a partition was read while its proposal was pending: %+v", got)
+		}
+		s.p.proposalRejected(s.p.leader.pendingProposal())
+		if s.fetch(); !s.p.leader.isr.pending() {
+			t.Error("the leader did not propose the follower again")
+		}
+	})
+}
+
 func TestSessionsAreLimited(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
 		var last *FetchSession

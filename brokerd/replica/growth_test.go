@@ -42,7 +42,7 @@ func TestPeriodicTasksAllocateNothingForAPartition(t *testing.T) {
 			"checkpoint":      func() { _ = s.checkpoint() },
 			"usage":           func() { _, sizes, _ = s.Usage(sizes[:0]) },
 			"failed replicas": func() { s.FailedReplicas() },
-			"cleaner":         func() { s.dirtiest(nil) },
+			"cleaner":         func() { s.compactedPartitions() },
 		} {
 			if n := testing.AllocsPerRun(20, task); n > partitions/4 {
 				t.Errorf("%s: %.0f allocations for %d partitions", name, n, partitions)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +29,9 @@ const (
 type proposer struct {
 	m    *Manager
 	wake chan struct{}
+	// next lists the partitions of the next batches. It is sorted, because every node copies a part of the image for each
+	// topic in a batch. run owns it.
+	next []fsm.PartitionID
 
 	mu sync.Mutex
 	// mu guards the following.
@@ -76,16 +80,22 @@ func (o *proposer) run(ctx context.Context) {
 // that it does not acquire a partition's mutex while holding its own.
 func (o *proposer) nextBatch() (batch []queuedProposal) {
 	for len(batch) == 0 {
-		o.mu.Lock()
-		for _, q := range o.queue {
-			if batch = append(batch, q); len(batch) == proposalsPerRequestMax {
-				break
-			}
+		if len(o.next) == 0 {
+			o.mu.Lock()
+			o.next = slices.Collect(maps.Keys(o.queue))
+			o.mu.Unlock()
+			slices.SortFunc(o.next, fsm.PartitionID.Compare)
 		}
-		o.mu.Unlock()
-		if len(batch) == 0 {
+		n := min(len(o.next), proposalsPerRequestMax)
+		if n == 0 {
 			return nil
 		}
+		o.mu.Lock()
+		for _, id := range o.next[:n] {
+			batch = append(batch, o.queue[id]) // only run removes proposals
+		}
+		o.mu.Unlock()
+		o.next = o.next[n:]
 		batch = slices.DeleteFunc(batch, func(q queuedProposal) bool {
 			superseded := !q.p.proposalPending(q.proposal)
 			if superseded {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/internal/sleep"
 )
 
 // strayInterval is how often expired strays are deleted. A new stray triggers an immediate check, because the disk may
@@ -112,7 +114,7 @@ func (m *Manager) logIfError(what string, err error) {
 // shrinkAll proposes to remove lagging followers from the ISRs. It needs a timer, because a stopped follower sends no
 // request that could trigger the check.
 func (m *Manager) shrinkAll() {
-	for _, p := range m.openPartitions() {
+	for p := range sleep.Spread(m.openPartitions()) {
 		if proposal, ok := p.shrink(); ok {
 			m.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
 			m.proposer.propose(p, proposal)

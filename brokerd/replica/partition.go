@@ -431,6 +431,7 @@ func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEp
 	}
 	if partitionEpoch == p.partitionEpoch {
 		p.leader.dropProposal(proposal) // the controller made no change, or the metadata arrived first
+		p.waiters.wake(followersChanged)
 		return
 	}
 	p.partitionEpoch = partitionEpoch
@@ -446,6 +447,7 @@ func (p *Partition) proposalRejected(proposal isrProposal) {
 	defer p.mu.Unlock()
 	if p.leader != nil {
 		p.leader.dropProposal(proposal)
+		p.waiters.wake(followersChanged) // the follower's next fetch may propose it again
 		p.advance()
 	}
 }

@@ -124,8 +124,8 @@ type FetchResult struct {
 	Redirect *int32
 	// LeaderID and LeaderEpoch identify the current leader, or are -1 if unknown.
 	LeaderID, LeaderEpoch int32
-	// caughtUp is true if the caller has every record that it may read. A follower must also be in the ISR, and the leader
-	// must have recorded its position.
+	// caughtUp is true if the caller has every record that it may read. A follower must also be in the maximal ISR, and the
+	// leader must have recorded its position.
 	caughtUp bool
 	// compacted is true if the topic is compacted. Its log can have empty batches, which a region cannot leave out.
 	compacted bool

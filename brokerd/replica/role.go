@@ -175,10 +175,10 @@ func (l *leader) recordIdleFetch(id int32, at time.Time) {
 	}
 }
 
-// inISRAt reports whether a follower is in the committed ISR and last fetched with that broker epoch at offset.
+// inISRAt reports whether a follower is in the maximal ISR and last fetched with that broker epoch at offset.
 func (l *leader) inISRAt(id int32, brokerEpoch, offset int64) bool {
 	p, ok := l.followers[id]
-	return ok && p.end == offset && p.brokerEpoch == brokerEpoch && l.isr.has(id)
+	return ok && p.end == offset && p.brokerEpoch == brokerEpoch && slices.Contains(l.isr.maximal(), id)
 }
 
 // startOf returns the log start offset that a follower last reported, or -1.

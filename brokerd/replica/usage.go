@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -27,7 +28,7 @@ type LogSize struct {
 // look full.
 func (m *Manager) Usage(sizes []LogSize) (dirs []*controllerv1.DirectoryUsage, _ []LogSize, ok bool) {
 	ended := m.removals.ended.Load()
-	for _, p := range m.openPartitions() {
+	for p := range sleep.Spread(m.openPartitions()) {
 		if p.dir.err() == nil {
 			sizes = append(sizes, LogSize{p.id, p.log.SizeBytes()})
 		}

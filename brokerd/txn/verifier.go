@@ -1,8 +1,6 @@
 package txn
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -139,9 +137,7 @@ func decodeVerdict(q state.Verification, resp *verifyResponse) state.Verdict {
 		return state.Verdict{Refusal: kerr.CoordinatorNotAvailable}
 	}
 	verdict.CoordinatorEpoch = int32(epoch)
-	slices.SortFunc(verdict.Missing, func(a, b fsm.PartitionID) int {
-		return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
-	})
+	slices.SortFunc(verdict.Missing, fsm.PartitionID.Compare)
 	return verdict
 }
 

@@ -1,4 +1,4 @@
-// Package sleep has a sleep that ends with a context.
+// Package sleep pauses a goroutine.
 package sleep
 
 import (

@@ -171,7 +171,7 @@ func (e *Env) partitionState(img *fsm.Image, topic string, p *fsm.Partition) *co
 			racks[b.Rack] = true
 		}
 	}
-	minISR := int(topicconfig.Of(img, e.Defaults.Topics, topic).MinInSyncReplicas)
+	minISR := int(topicconfig.MinInSync(img, e.Defaults.Topics, topic))
 	return &controllerv1.RehearsedState{
 		Leader: p.Leader, Replicas: p.Replicas, Isr: p.ISR, Adding: p.Adding, Removing: p.Removing,
 		Racks: int32(len(racks)), Margin: int32(len(p.ISR) - p.RequiredISR(minISR)), //nolint:gosec // both are small

@@ -57,7 +57,7 @@ func (l *logLoss) empties(p *fsm.Partition) bool {
 func (e *Env) eligibility(img *fsm.Image, topic fsm.UUID) eligibility {
 	minISR := 1
 	if t, ok := img.Topic(topic); ok {
-		minISR = int(topicconfig.Of(img, e.Defaults.Topics, t.Name()).MinInSyncReplicas)
+		minISR = int(topicconfig.MinInSync(img, e.Defaults.Topics, t.Name()))
 	}
 	return eligibility{elr: img.FeatureLevel(fsm.FeatureELR) > 0, minISR: minISR}
 }

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"bytes"
-	"cmp"
 	"math"
 	"slices"
 
@@ -91,11 +89,7 @@ type partition struct {
 	topic string
 }
 
-func compareIDs(a, b fsm.PartitionID) int {
-	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
-}
-
-func comparePartitions(a, b partition) int { return compareIDs(a.id, b.id) }
+func comparePartitions(a, b partition) int { return a.id.Compare(b.id) }
 
 // union returns the partitions of both lists, sorted and without duplicates.
 func union(a, b []partition) []partition {

@@ -35,7 +35,7 @@ type Verdict struct {
 
 // Of returns the refusal for one partition of the verification, or nil.
 func (v Verdict) Of(id fsm.PartitionID) *kerr.Error {
-	if _, missing := slices.BinarySearchFunc(v.Missing, id, compareIDs); missing || len(v.Missing) == 0 {
+	if _, missing := slices.BinarySearchFunc(v.Missing, id, fsm.PartitionID.Compare); missing || len(v.Missing) == 0 {
 		return v.Refusal
 	}
 	return nil
@@ -80,6 +80,6 @@ func (s *Transactions) serveVerification(e *entry) {
 			verdict.Refusal, verdict.Missing = kerr.TransactionAbortable, append(verdict.Missing, p.id)
 		}
 	}
-	slices.SortFunc(verdict.Missing, compareIDs)
+	slices.SortFunc(verdict.Missing, fsm.PartitionID.Compare)
 	s.reply(w.call, &VerifyResponse{Verdict: verdict})
 }
