@@ -89,7 +89,7 @@ func (p *Partition) prepareAppend(o AppendOptions) (appendContext, error) {
 	if err := p.checkAppend(o, v); err != nil {
 		return appendContext{}, err
 	}
-	return appendContext{settings: p.settings, now: v.now, origin: o.Origin}, nil
+	return appendContext{settings: *p.settings, now: v.now, origin: o.Origin}, nil
 }
 
 // checkAppend checks the leadership, the free space and, for acks=all, min.insync.replicas. mu must be held.

@@ -22,7 +22,7 @@ import (
 const plainBytesMax = 128 << 20
 
 // segmentAge returns segment.ms. A negative setting means no limit.
-func segmentAge(s topicconfig.Settings) time.Duration {
+func segmentAge(s *topicconfig.Settings) time.Duration {
 	if s.SegmentAge < 0 {
 		return math.MaxInt64
 	}
@@ -148,7 +148,7 @@ func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) 
 
 // cleanPolicy returns the rules for compacting the log now, or false if it must not be compacted. Compaction stops at
 // the last stable offset, because later records may still be truncated or aborted.
-func (p *Partition) cleanPolicy(img *fsm.Image) (topicconfig.Settings, partlog.CleanPolicy, bool) {
+func (p *Partition) cleanPolicy(img *fsm.Image) (*topicconfig.Settings, partlog.CleanPolicy, bool) {
 	p.mu.Lock()
 	s, stable := p.settings, p.lastStableOffset()
 	ready := p.failed == nil && !p.uncleanable && (p.leader != nil || p.follower != nil)

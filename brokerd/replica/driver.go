@@ -53,19 +53,19 @@ func (d *PartitionDriver) KeepTailsIn(fsys partlog.FS, dir string) {
 
 // Lead makes the replica the leader, or updates its leader state. See Manager.Apply.
 func (d *PartitionDriver) Lead(part fsm.Partition, settings topicconfig.Settings, self int32) error {
-	return d.p.becomeLeader(registration{Partition: part, settings: settings, self: self})
+	return d.p.becomeLeader(registration{Partition: part, settings: &settings, self: self})
 }
 
 // Follow makes the replica a follower, or updates its follower state. It reports whether a new leader epoch began.
 func (d *PartitionDriver) Follow(part fsm.Partition, settings topicconfig.Settings, self int32) (newEpoch bool, err error) {
-	return d.p.becomeFollower(registration{Partition: part, settings: settings, self: self})
+	return d.p.becomeFollower(registration{Partition: part, settings: &settings, self: self})
 }
 
 // RecheckHighWatermark recomputes the high watermark after brokers have changed.
 func (d *PartitionDriver) RecheckHighWatermark() { d.p.recheckHighWatermark() }
 
 // Configure applies new topic configs.
-func (d *PartitionDriver) Configure(settings topicconfig.Settings) { d.p.configure(settings) }
+func (d *PartitionDriver) Configure(settings topicconfig.Settings) { d.p.configure(&settings) }
 
 // Close ends the role and closes the log.
 func (d *PartitionDriver) Close() error { return d.p.close() }

@@ -18,7 +18,7 @@ import (
 
 // setDurable changes flush.messages between 1 and its default.
 func (b *testReplica) setDurable(durable bool) {
-	s := b.settings
+	s := new(*b.settings)
 	s.Durable = durable
 	b.configure(s)
 }

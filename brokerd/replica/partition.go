@@ -59,8 +59,9 @@ type Partition struct {
 	// handedOver is true if this broker was the leader before leaderID.
 	handedOver bool
 	// high is the high watermark while the replica has no role. Invariant (I16): start <= high <= end.
-	high     int64
-	settings topicconfig.Settings
+	high int64
+	// settings is shared between partitions, and never changes.
+	settings *topicconfig.Settings
 	waiters  waitList
 	flushing flushState
 	// retained is the last limits that retention has applied.
@@ -80,7 +81,7 @@ type Partition struct {
 func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64) *Partition {
 	p := &Partition{
 		id: id, topic: topic, log: log, high: min(max(high, log.StartOffset()), log.EndOffset()), roleLock: make(chan struct{}, 1),
-		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch,
+		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, settings: new(topicconfig.Settings),
 		host: &host{requestFlush: func(*Partition) {}, flushLog: (*partlog.Log).Flush},
 	}
 	p.flushing.complete = log.Complete()
@@ -95,7 +96,7 @@ func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64
 // registration is a partition's metadata, with the topic's configs and this broker's id.
 type registration struct {
 	fsm.Partition
-	settings topicconfig.Settings
+	settings *topicconfig.Settings
 	self     int32
 	// belowLevel3 is true if the controller may run an older build, which counts adding replicas for min.insync.replicas.
 	belowLevel3 bool
@@ -378,7 +379,7 @@ func (p *Partition) recheckHighWatermark() {
 }
 
 // configure applies new topic configs.
-func (p *Partition) configure(s topicconfig.Settings) {
+func (p *Partition) configure(s *topicconfig.Settings) {
 	p.log.SetSegmentBytes(p.dir.segmentBytes(s.SegmentBytes))
 	p.log.SetSegmentAge(segmentAge(s))
 	p.mu.Lock()
@@ -389,7 +390,7 @@ func (p *Partition) configure(s topicconfig.Settings) {
 
 // setSettings stores the topic's configs. If the partition has become durable, it flushes the existing records; if it
 // no longer is, requests stop waiting for that. mu must be held.
-func (p *Partition) setSettings(s topicconfig.Settings) {
+func (p *Partition) setSettings(s *topicconfig.Settings) {
 	if s.FlushInterval != p.settings.FlushInterval {
 		p.flushing.stopTimer()
 	}
@@ -454,7 +455,7 @@ func (p *Partition) proposalRejected(proposal isrProposal) {
 
 // view returns the current time and metadata. mu must be held.
 func (p *Partition) view() view {
-	v := p.newView(p.settings)
+	v := p.newView(*p.settings)
 	v.directoryOnline = p.directoryOnline
 	return v
 }

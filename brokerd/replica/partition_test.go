@@ -50,7 +50,7 @@ func (b *testReplica) registration(leader, leaderEpoch int32, isr ...int32) regi
 	}
 	return registration{
 		Partition: fsm.Partition{Replicas: replicas, ISR: isr, Leader: leader, LeaderEpoch: leaderEpoch, PartitionEpoch: b.epoch},
-		settings:  topicconfig.Settings{MaxMessageBytes: 1 << 20, MinInSyncReplicas: 1, TimestampAfterMax: time.Hour, TimestampBeforeMax: -1}, self: 1,
+		settings:  &topicconfig.Settings{MaxMessageBytes: 1 << 20, MinInSyncReplicas: 1, TimestampAfterMax: time.Hour, TimestampBeforeMax: -1}, self: 1,
 	}
 }
 

@@ -16,7 +16,7 @@ type retentionLimits struct {
 	age   time.Duration
 }
 
-func limitsOf(s topicconfig.Settings) retentionLimits {
+func limitsOf(s *topicconfig.Settings) retentionLimits {
 	if !s.Delete {
 		return retentionLimits{bytes: -1, age: -1}
 	}

@@ -12,19 +12,19 @@ import (
 type topicSettings struct {
 	img   *fsm.Image
 	topic string
-	topicconfig.Settings
+	*topicconfig.Settings
 }
 
 // settingsOf returns a topic's settings. Computing them takes longer than a change of role, so it keeps the last result. A
 // delta lists the partitions of a topic together.
-func (m *Manager) settingsOf(img *fsm.Image, topic string) topicconfig.Settings {
+func (m *Manager) settingsOf(img *fsm.Image, topic string) *topicconfig.Settings {
 	key := topic
 	if len(img.Configs(fsm.TopicResource(topic))) == 0 {
 		key = ""
 	}
 	last := m.lastSettings.Load()
 	if last == nil || last.img != img || last.topic != key {
-		last = &topicSettings{img: img, topic: key, Settings: topicconfig.Of(img, m.cfg.Static, topic)}
+		last = &topicSettings{img: img, topic: key, Settings: new(topicconfig.Of(img, m.cfg.Static, topic))}
 		m.lastSettings.Store(last)
 	}
 	return last.Settings
