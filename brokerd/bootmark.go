@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
+	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // The boot mark distinguishes a killed process from a power failure (docs/internals/formats/broker-meta.md). A killed process
@@ -115,6 +116,9 @@ func (ds *directories) distrustCopies(logFS partlog.FS, logger hclog.Logger) {
 		var removed int
 		if removed, d.failed = replica.RemoveCompleteMarks(logFS, d.path); removed > 0 {
 			logger.Warn("log directory was copied or had failed; its logs do not count as complete until they are in sync", "dir", d.path, "logs", removed)
+		}
+		if errors.Is(d.failed, fs.ErrPermission) {
+			d.failed = exit.Refused(disk.MakeWritableHint(), "cannot check the logs of a directory that was copied or had failed: %w", d.failed)
 		}
 	}
 }

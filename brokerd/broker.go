@@ -154,7 +154,8 @@ func Open(cfg Config) (_ *Broker, err error) {
 // restrictFiles removes the permissions that older versions gave to other users.
 func (b *Broker) restrictFiles() {
 	for _, d := range b.directories.online() {
-		disk.MakePrivate(b.logger, d.path, metaFile, disk.LockFile, cleanFile, bootFile, "high-watermarks", stray.PartitionsDir, stray.Dir, stray.AgesFile, MetadataName+"*", "*.tmp")
+		disk.MakePrivate(b.logger, d.path, metaFile, disk.LockFile, cleanFile, bootFile, "high-watermarks", stray.PartitionsDir, stray.Dir, stray.AgesFile,
+			MetadataName+"*", partlog.JournalName+"*", "*.tmp")
 	}
 	if _, err := os.Stat(b.cfg.MetadataDir); err == nil {
 		disk.MakePrivate(b.logger, b.cfg.MetadataDir, "*.image", "*.log", knownFile, "*.tmp")

@@ -77,7 +77,10 @@ func RemoveCompleteMark(fsys FS, dir string) (had bool, err error) {
 	if fsys == nil {
 		fsys = OSFS{}
 	}
-	if err := beginRemoval(fsys, dir); isNotExist(err) {
+	if err = beginRemoval(fsys, dir); isNotExist(err) {
+		_, err = fileSize(fsys, filepath.Join(dir, removingName))
+	}
+	if isNotExist(err) {
 		return false, nil
 	} else if err != nil {
 		return false, err

@@ -119,3 +119,15 @@ func TestACommitDoesNotWaitForATruncationOrAClose(t *testing.T) {
 		})
 	}
 }
+
+func TestARepeatedRemoveCompleteMarkIsDurable(t *testing.T) {
+	s, dir := mustTell(t, "a0 restart"), logDirOf(topicID, 0)
+	wantError(t, s.logs[0].SetComplete(true), nil)
+	wantError(t, s.fsys.Rename(dir+"/complete", dir+"/complete.removing"), nil) // the first call is killed here
+	disk := s.fsys.Kill()
+	_, err := partlog.RemoveCompleteMark(disk, dir)
+	wantError(t, err, nil)
+	if later, _ := restartOn(t, disk.PowerCut()); later.logs[0].Complete() {
+		t.Fatal("I35: the mark has returned after RemoveCompleteMark succeeded")
+	}
+}

@@ -210,7 +210,11 @@ func (r *recovery) check(w *walker, h recordbatch.Header) error {
 func (r *recovery) cut(bad int, position int64, reason error) error {
 	report := &r.log.recovered
 	s := r.segments[bad]
-	report.CutAt, report.Reason, report.LostTo = r.end, reason.Error(), r.lostTo(bad, position)
+	lostTo, err := r.lostTo(bad, position)
+	if err != nil {
+		return err
+	}
+	report.CutAt, report.Reason, report.LostTo = r.end, reason.Error(), lostTo
 	if err := r.log.removeCompleteMarkAfterLoss(); err != nil {
 		return err
 	}
@@ -275,27 +279,20 @@ func (r *recovery) shorten() error {
 
 // lostTo returns the last offset of an intact batch in the data that cut removes, or NoOffset. This distinguishes a
 // torn final write, which is normal after a crash, from damage that loses records.
-func (r *recovery) lostTo(bad int, position int64) int64 {
+func (r *recovery) lostTo(bad int, position int64) (int64, error) {
 	lost := NoOffset
 	for _, s := range r.segments[bad:] {
-		// The scan always ends with an error: io.EOF or unreadable data.
-		_ = s.scan(position, func(w *walker) (err error) {
-			for err == nil {
-				var h recordbatch.Header
-				if h, err = w.header(); errors.Is(err, ErrCorruptBatch) {
-					err = w.resync(r.end)
-				} else if err == nil {
-					if w.checkCRC(h) == nil && h.LastOffset() >= r.end {
-						lost = max(lost, h.LastOffset())
-					}
-					w.skip(h)
-				}
-			}
+		err := s.scan(position, func(w *walker) error {
+			last, err := w.lastIntact(r.end)
+			lost = max(lost, last)
 			return err
 		})
+		if err != nil {
+			return NoOffset, err
+		}
 		position = 0
 	}
-	return lost
+	return lost, nil
 }
 
 // finish opens the log with the valid segments.

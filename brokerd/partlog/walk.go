@@ -19,6 +19,8 @@ const (
 	scanWindowBytes = 256 << 10
 	// magicPosition is the place of the magic byte in a batch.
 	magicPosition = 16
+	// failedChecksumsMax ends lastIntact. Forged headers inside records could otherwise make it read the same bytes for hours.
+	failedChecksumsMax = 64
 )
 
 // walker iterates over the batches of a segment. It uses a buffer of fixed size, so a corrupt length cannot cause a
@@ -29,7 +31,7 @@ const (
 //	base offset 8 | length 4 | leader epoch 4 | magic 1 | CRC 4 | rest of the header 40 | records
 //	                                                            |<----- covered by the CRC ----->|
 //
-// A damaged header ends the walk; see also resync. limit is fixed when the walker is created, so it never sees a
+// A damaged header ends the walk; see also lastIntact. limit is fixed when the walker is created, so it never sees a
 // concurrent append.
 type walker struct {
 	file io.ReaderAt
@@ -73,7 +75,35 @@ func (w *walker) header() (recordbatch.Header, error) {
 // skip advances past the batch with header h.
 func (w *walker) skip(h recordbatch.Header) { w.position += h.Size() }
 
-// resync advances from an invalid header to the next bytes that look like the header of a batch after offset, or to the
+// lastIntact walks through damaged data. It returns the last offset of an intact batch that is not below offset, or
+// NoOffset. It does not trust the length of an invalid batch, which could lead past intact ones.
+func (w *walker) lastIntact(offset int64) (int64, error) {
+	last := NoOffset
+	for failed := 0; failed < failedChecksumsMax; {
+		h, err := w.header()
+		if err == nil {
+			if err = w.checkCRC(h); err != nil {
+				failed++
+			}
+		}
+		switch {
+		case err == nil:
+			if w.skip(h); h.LastOffset() >= offset {
+				last = max(last, h.LastOffset())
+			}
+		case errors.Is(err, io.EOF):
+			return last, nil
+		case errors.Is(err, ErrCorruptBatch):
+			err = w.resync(offset)
+		}
+		if err != nil {
+			return NoOffset, err
+		}
+	}
+	return max(last, offset), nil // one torn write does not explain so many
+}
+
+// resync advances from an invalid batch to the next bytes that look like the header of a batch after offset, or to the
 // end. Records can contain such bytes too, so the result may only be used for reports.
 func (w *walker) resync(offset int64) error {
 	for w.position++; w.position+recordbatch.HeaderBytes <= w.limit; w.position++ {

@@ -33,7 +33,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
-// offline. On a full disk the old file stays. So it does until the first Apply has opened all logs.
+// offline. Without space or a file descriptor, the old file stays. It also stays until the first Apply has opened all logs.
 func (m *Manager) checkpoint() error {
 	if m.applied.Load() == nil {
 		return nil
@@ -43,6 +43,8 @@ func (m *Manager) checkpoint() error {
 	for _, d := range m.online() {
 		if err := d.checkpoint(held); disk.IsFull(err) {
 			d.writeRejected()
+		} else if outOfFiles(err) {
+			d.warnings.Warn("cannot write the high watermark checkpoint", "dir", d.Path, "error", hintFiles(err))
 		} else if err != nil {
 			d.fail(err)
 			failed = errors.Join(failed, err)

@@ -114,10 +114,6 @@ func (p *Partition) flush() {
 		refused = !errors.Is(err, partlog.ErrStorage) && errors.Is(err, partlog.ErrNoSpace)
 	}
 	p.dir.pending().End(began)
-	if outOfFiles(err) && !errors.Is(err, partlog.ErrStorage) {
-		p.dir.awaitFiles(err)
-		err = nil // endFlush queues the flush again
-	}
 
 	p.mu.Lock()
 	if refused {
@@ -128,6 +124,11 @@ func (p *Partition) flush() {
 		p.recheckPosition()
 	}
 	p.mu.Unlock()
+	if outOfFiles(err) && !errors.Is(err, partlog.ErrStorage) {
+		p.dir.warnings.Warn("cannot flush a log; writes to its partition wait", "partition", p.name(), "error", hintFiles(err))
+		time.AfterFunc(reopenInterval, func() { p.endFlush(nil) }) // that queues the flush again
+		return
+	}
 	p.endFlush(err)
 }
 

@@ -1,9 +1,11 @@
 package replica
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -116,5 +118,23 @@ func TestAllReplicasOfADeletedTopicBecomeStrays(t *testing.T) {
 	s.remove(fsm.PartitionID{Topic: topic})
 	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 2*closersMax || len(s.openPartitions()) != 0 {
 		t.Fatalf("partitions %v, stray %v", in, away)
+	}
+}
+
+// The test changes the limit of the process, so it must not run in parallel.
+func TestACheckpointWithoutAFileDescriptorKeepsTheDirectoryOnline(t *testing.T) {
+	s := newTestManager(t)
+	id := s.create(1)
+	var limit syscall.Rlimit
+	err := errors.Join(s.AwaitFlushed(t.Context(), []Appended{s.startAppend(id)})[0], syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = errors.Join(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}), s.checkpoint(), syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+	if err = errors.Join(err, s.checkpoint(), s.Directories()[0].Err); err != nil {
+		t.Fatal(err)
+	}
+	if highs, err := readHighWatermarks(s.dirs[0].Path); highs[id] == 0 {
+		t.Fatalf("the next checkpoint has %v: %v", highs, err)
 	}
 }

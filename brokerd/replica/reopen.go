@@ -39,12 +39,6 @@ func hintFiles(err error) error {
 		err, limit.Cur, reopenInterval)
 }
 
-// awaitFiles delays the retry of a flush that has lacked a file descriptor.
-func (d *directory) awaitFiles(err error) {
-	d.warnings.Warn("cannot flush a log; writes to its partition wait", "dir", d.Path, "error", hintFiles(err))
-	time.Sleep(reopenInterval)
-}
-
 // notOpened classifies an error from partlog.Open. If a new log could not be created for lack of file descriptors, the
 // replica is not reported as lost, because that would prevent a later attempt from creating it.
 func notOpened(d *directory, id fsm.PartitionID, err error) error {
