@@ -105,6 +105,11 @@ type request struct {
 func (r request) isProduce() bool { return r.header.Key == kmsg.Produce.Int16() }
 
 func newConn(s *Server, nc net.Conn, listener string) *conn {
+	if tcp, ok := nc.(*net.TCPConn); ok && s.limits.SendBufferBytes > 0 {
+		if err := tcp.SetWriteBuffer(s.limits.SendBufferBytes); err != nil {
+			s.limited.Warn("cannot apply socket.send.buffer.bytes", "bytes", s.limits.SendBufferBytes, "error", err)
+		}
+	}
 	address := addressOf(nc.RemoteAddr())
 	return &conn{
 		server: s, nc: nc, listener: listener, number: s.accepted.Add(1), identity: identity{principal: anonymous}, security: s.secured[listener],

@@ -43,6 +43,8 @@ type Limits struct {
 	// FetchBytesMax caps the records in one Fetch response (fetch.max.bytes). A single larger batch is still returned.
 	// Default 16 MiB.
 	FetchBytesMax int
+	// SendBufferBytes, if positive, is SO_SNDBUF of each connection (socket.send.buffer.bytes). By default the kernel adapts it.
+	SendBufferBytes int
 	// IdleTimeout closes a connection that sends nothing (Kafka's connections.max.idle.ms). Negative means never. Default 10 minutes.
 	IdleTimeout time.Duration
 	// FirstRequestTimeout replaces IdleTimeout until a connection has sent a valid request. It also bounds the TLS

@@ -21,8 +21,6 @@ func (c *conn) takesRegions(version int16) bool {
 // writeWithRegions writes a response in which each nil part stands for the next region.
 func (c *conn) writeWithRegions(parts net.Buffers, regions []*replica.Region) error {
 	socket := c.nc.(*net.TCPConn)
-	setCork(socket, true)
-	defer setCork(socket, false)
 	begin := 0
 	for i, part := range parts {
 		if part != nil {

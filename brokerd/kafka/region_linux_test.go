@@ -187,3 +187,25 @@ func (ts *testServer) stalledClient(t *testing.T, req *kmsg.FetchRequest) net.Co
 	}
 	return client
 }
+
+func TestAConnectionGetsTheConfiguredSendBuffer(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	socket, err := net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	newConn(&Server{limits: Limits{SendBufferBytes: 50_000}}, socket, "PLAINTEXT")
+	raw, err := socket.SyscallConn()
+	var got int
+	if err == nil {
+		_ = raw.Control(func(fd uintptr) { got, err = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF) })
+	}
+	if got != 100_000 { // Linux doubles the value
+		t.Errorf("SO_SNDBUF is %d, want 100000: %v", got, err)
+	}
+}

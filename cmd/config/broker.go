@@ -75,6 +75,8 @@ type Broker struct {
 	LagSampleInterval time.Duration
 	// RequestBytesMax is the maximum size of a request.
 	RequestBytesMax int32
+	// SendBufferBytes is the send buffer of a connection, if it is positive.
+	SendBufferBytes int32
 	// ConnectionIdleMax is the idle timeout of client connections. A negative value disables it.
 	ConnectionIdleMax time.Duration
 	// Limits bounds connections and configures quotas.
@@ -153,6 +155,7 @@ func (v *Values) broker() (*Broker, error) {
 		MetricsPartitionsMax:      v.int32("admin.metrics.partitions.max"),
 		LagSampleInterval:         v.millis("admin.metrics.lag.interval.ms"),
 		RequestBytesMax:           v.int32("socket.request.max.bytes"),
+		SendBufferBytes:           v.int32("socket.send.buffer.bytes"),
 		ConnectionIdleMax:         v.millis("connections.max.idle.ms"),
 		Groups:                    v.groups(),
 	}

@@ -73,7 +73,7 @@ func TestKafkasFilesAreTakenUnchanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b.NodeID != 2 || !slices.Equal(b.BootstrapServers, []string{"localhost:9093"}) || b.Advertised[0].String() != "PLAINTEXT://localhost:9092" || len(b.Warnings) != 1 {
+	if b.NodeID != 2 || !slices.Equal(b.BootstrapServers, []string{"localhost:9093"}) || b.Advertised[0].String() != "PLAINTEXT://localhost:9092" || len(b.Warnings) != 1 || b.SendBufferBytes != 102400 {
 		t.Errorf("%+v", b)
 	}
 	q, err := LoadQuorum(kafkaFile(t, kafkaController))

@@ -63,7 +63,7 @@ var unusedKeys = []string{
 	"security.protocol", "security.providers",
 	"ssl.engine.factory.class", "ssl.keymanager.algorithm", "ssl.protocol", "ssl.provider", "ssl.secure.random.implementation", "ssl.trustmanager.algorithm",
 	"socket.connection.setup.timeout.max.ms", "socket.connection.setup.timeout.ms", "socket.listen.backlog.size",
-	"socket.receive.buffer.bytes", "socket.send.buffer.bytes", "unclean.leader.election.interval.ms",
+	"socket.receive.buffer.bytes", "unclean.leader.election.interval.ms",
 	"transaction.abort.timed.out.transaction.cleanup.interval.ms", "transaction.partition.verification.enable",
 	"transaction.remove.expired.transaction.cleanup.interval.ms", "transaction.state.log.load.buffer.size", "transaction.two.phase.commit.enable",
 	"unstable.api.versions.enable", "unstable.feature.versions.enable",

@@ -18,7 +18,8 @@ func serverLimits(cfg *config.Broker) kafka.Limits {
 		ConnectionsPerAddressMax: cmp.Or(l.ConnectionsPerAddress, -1), // 0 would select the server's default
 		ConnectionsByAddress:     l.ConnectionsByAddress,
 		RequestBytesMax:          int(cfg.RequestBytesMax), InFlightBytesMax: l.QueuedRequestBytes, IdleTimeout: cfg.ConnectionIdleMax,
-		QuotaWindow: l.QuotaWindow, QuotaBurst: l.QuotaBurst, FetchBytesMax: min(l.FetchBytes, kafka.FetchBytesMax),
+		SendBufferBytes: int(cfg.SendBufferBytes),
+		QuotaWindow:     l.QuotaWindow, QuotaBurst: l.QuotaBurst, FetchBytesMax: min(l.FetchBytes, kafka.FetchBytesMax),
 	}
 	for name, own := range l.Listeners {
 		out.Listeners[name] = kafka.ListenerLimits(own)
