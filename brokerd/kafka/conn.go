@@ -67,7 +67,7 @@ type conn struct {
 	watcher *time.Timer
 	watched chan struct{}
 	// polling is the context of long polls. It ends with the connection, or when shutdown begins.
-	polling context.Context
+	polling context.Context //nolint:containedctx // it lives as long as the connection
 	// trusted is set after the first valid request. Stricter size and idle limits apply until then.
 	trusted bool
 	// resets is set while closing the connection sends a TCP reset; see resetOnClose.
