@@ -1,7 +1,6 @@
 package brokerd
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -268,7 +267,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
 		Security:  b.cfg.interBrokerSecurity(),
 		Misplaced: b.assigner.nudge,
-		Journal:   *cmp.Or(b.cfg.Journal, &replica.JournalConfig{}),
+		Journal:   b.cfg.Journal,
 		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration},
 		Logger:    b.logger.Named("replica"),
 	}

@@ -53,8 +53,8 @@ type Config struct {
 	BootID string
 	// LogFS overrides the file system of the partition logs. Tests use it to inject faults.
 	LogFS partlog.FS
-	// Journal, if not nil, turns on the journal and the complete marks of durable partitions. So far only tests set it.
-	Journal *replica.JournalConfig
+	// Journal overrides when a log directory gets a journal, and its size. Only tests set it.
+	Journal replica.JournalConfig
 	// Controllers lists the quorum nodes as host:port.
 	Controllers []string
 	// Listeners must not be empty. InterBroker names the listener for replication; the default is the first.

@@ -28,7 +28,7 @@ func (b *Broker) storeLevel(level int32) {
 				continue
 			}
 			failed := d.raiseLevel(level, b.cfg.BootID)
-			if err = errors.Join(err, failed); failed == nil && level >= fsm.Level3 && b.cfg.Journal != nil {
+			if err = errors.Join(err, failed); failed == nil && level >= fsm.Level3 {
 				b.replicas.AllowJournal(d.path)
 			}
 		}

@@ -96,15 +96,15 @@ type durableCluster struct {
 }
 
 func newDurableCluster(t *testing.T, defaults topicconfig.Static) *durableCluster {
-	return newClusterWithDisks(t, defaults, nil)
+	return newClusterWithDisks(t, defaults, replica.JournalConfig{})
 }
 
 // newJournalCluster returns a cluster whose brokers create a small journal after their second fsync.
 func newJournalCluster(t *testing.T) *durableCluster {
-	return newClusterWithDisks(t, nil, &replica.JournalConfig{Bytes: 1 << 20, AfterFlushes: 2})
+	return newClusterWithDisks(t, nil, replica.JournalConfig{Bytes: 1 << 20, AfterFlushes: 2})
 }
 
-func newClusterWithDisks(t *testing.T, defaults topicconfig.Static, journal *replica.JournalConfig) *durableCluster {
+func newClusterWithDisks(t *testing.T, defaults topicconfig.Static, journal replica.JournalConfig) *durableCluster {
 	c := &durableCluster{disks: map[int32]*cachingDisk{}, boot: "first boot"}
 	c.Cluster = brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) {
 		c.disks[cfg.NodeID] = &cachingDisk{synced: map[string]int64{}, delay: 10 * time.Millisecond}

@@ -38,7 +38,7 @@ type journalFile struct {
 type journalHalf struct {
 	// start and end are positions in the file. next is the position of the next frame.
 	start, end, next int64
-	// framesEnd is the position after the last valid frame, or 0 if there is none.
+	// framesEnd is the position after the last valid frame, or 0 in a half without frames.
 	framesEnd int64
 	// generation orders the halves.
 	generation uint64

@@ -3,6 +3,7 @@ package torture
 import (
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
@@ -17,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/test/harness"
@@ -43,8 +45,13 @@ func TestDurableTopicsSurviveManyBlackouts(t *testing.T) {
 				r, own := &room{stage: *s, ids: map[string]fsm.UUID{}, acked: map[string][]records.Acked{}}, *s.system
 				r.system, own.topic = &own, "t"
 				r.create("t", []int32{1, 2}, "flush.messages=1", "min.insync.replicas=2", "internal.segment.bytes=100000")
+				r.awaitJournals()
 				for cut := range *blackouts {
+					before := r.replays()
 					r.blackout(cut)
+					if r.replays() == before {
+						t.Errorf("no broker has replayed its journal after power cut %d", cut)
+					}
 					r.must(s.awaitFullISR(t.Context()))
 					r.must(s.work.awaitProgress(t.Context()))
 					r.checkKept("t")
@@ -54,6 +61,40 @@ func TestDurableTopicsSurviveManyBlackouts(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADurableTopicDoesNotWaitForABrokerThatNeverReturns(t *testing.T) {
+	onEachFileSystem(t, 3, nil, func(r *room) {
+		r.create("t", []int32{1, 2, 3}, "flush.messages=1", "min.insync.replicas=2")
+		r.create("changed", []int32{1, 2, 3})
+		r.awaitJournals()
+		r.produce("changed", 100)
+		r.skiff("topic", "alter", "changed", "--config", "flush.messages=1")
+		for range 5 {
+			r.produce("t", 20)
+			r.produce("changed", 20)
+		}
+		r.loseRecords("b1", "b2", "b3") // only the journals have them now
+		r.start("b2", "b3")
+		r.awaitISR(2, 3)
+		if v := r.violations("t"); len(v) > 0 {
+			r.t.Errorf("I35: %d violations without the last leader; the first is %v", len(v), v[0])
+		}
+		r.start("b1") // the final checks of a run need all brokers
+		r.checkKept("t", "changed")
+	})
+}
+
+// awaitJournals writes to a durable topic until every broker has done enough fsyncs to create its journal.
+func (r *room) awaitJournals() {
+	r.must(await(r.t.Context(), "every broker has a journal", func(context.Context) (err error) {
+		r.produce("t", 5)
+		for _, broker := range r.ofRole(localcluster.Broker) {
+			_, missing := os.Stat(filepath.Join(r.disks[broker.Name].Path(), partlog.JournalName))
+			err = errors.Join(err, missing)
+		}
+		return err
+	}))
 }
 
 // blackout cuts the power of all brokers once, and starts them again.
