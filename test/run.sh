@@ -47,7 +47,7 @@ suite() {
 		verbose 20m TestCheckerFindsTheTornTransactionOfApacheKafka ./test/transactions -kafka "$JARS"
 		;;
 	long/power-cuts) ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for five minutes (needs root)
-		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog|NeverReturns' ./test/torture -absence 310s
+		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog|ABrokerThatNeverReturns' ./test/torture -absence 310s
 		;;
 	long/blackouts) ## cut the power of all brokers CUTS=100 times on ext4 and on XFS, under transactions, compaction and moves (needs root)
 		verbose $((${CUTS:=100} + 10))m TestDurableTopicsSurviveManyBlackouts ./test/torture -blackouts "$CUTS"

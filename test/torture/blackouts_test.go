@@ -74,8 +74,10 @@ func TestADurableTopicDoesNotWaitForABrokerThatNeverReturns(t *testing.T) {
 			r.produce("t", 20)
 			r.produce("changed", 20)
 		}
+		r.expect("power cut", []string{"c1"})
+		r.must(r.cutPower(r.t.Context(), "c1"))
 		r.loseRecords("b1", "b2", "b3") // only the journals have them now
-		r.start("b2", "b3")
+		r.start("c1", "b2", "b3")
 		r.awaitISR(2, 3)
 		if v := r.violations("t"); len(v) > 0 {
 			r.t.Errorf("I35: %d violations without the last leader; the first is %v", len(v), v[0])
@@ -87,8 +89,14 @@ func TestADurableTopicDoesNotWaitForABrokerThatNeverReturns(t *testing.T) {
 
 // awaitJournals writes to a durable topic until every broker has done enough fsyncs to create its journal.
 func (r *room) awaitJournals() {
-	r.must(await(r.t.Context(), "every broker has a journal", func(context.Context) (err error) {
-		r.produce("t", 5)
+	r.create("busy", []int32{1, 2, 3}, "flush.messages=1")
+	client, err := kgo.NewClient(kgo.SeedBrokers(r.cluster.BootstrapServers()...), kgo.ProducerLinger(0))
+	r.must(err)
+	defer client.Close()
+	r.must(await(r.t.Context(), "every broker has a journal", func(ctx context.Context) (err error) {
+		for range 100 {
+			r.must(client.ProduceSync(ctx, &kgo.Record{Topic: "busy"}).FirstErr())
+		}
 		for _, broker := range r.ofRole(localcluster.Broker) {
 			_, missing := os.Stat(filepath.Join(r.disks[broker.Name].Path(), partlog.JournalName))
 			err = errors.Join(err, missing)
