@@ -38,6 +38,9 @@ type meta struct {
 	ClusterID string `json:"cluster_id,omitempty"`
 	// Level is the highest level of skiff.version that the broker has seen. It is 0 for level 1.
 	Level int32 `json:"level,omitempty"`
+	// Journal is true if the directory may have a journal and complete marks. Builds of level 3 that would ignore those
+	// refuse the unknown field.
+	Journal bool `json:"journal,omitempty"`
 
 	directory fsm.UUID
 	path      string

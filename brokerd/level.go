@@ -54,10 +54,12 @@ func (b *Broker) changeIdentity(do func() error) error {
 // raiseLevel stores a higher level in the meta file. That invalidates the boot mark, so it writes the mark again. A
 // crash in between counts as a power failure, which is safe.
 func (d *directory) raiseLevel(level int32, bootID string) error {
-	if level <= d.meta.Level {
+	level = max(level, d.meta.Level)
+	journal := level >= fsm.Level3
+	if level == d.meta.Level && journal == d.meta.Journal {
 		return nil
 	}
-	d.meta.Level = level
+	d.meta.Level, d.meta.Journal = level, journal
 	if err := d.meta.save(); err != nil || d.intactSince == unknownEpoch {
 		return err
 	}
