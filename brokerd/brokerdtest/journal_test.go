@@ -62,9 +62,7 @@ func TestTheJournalKeepsRecordsThatTheSegmentsLose(t *testing.T) {
 		time.Sleep(time.Minute + time.Second)
 		c.powerOff(t)
 		for _, b := range c.Brokers {
-			if err := os.Remove(filepath.Join(b.Dir, partlog.JournalName)); err != nil {
-				t.Fatal(err)
-			}
+			removeJournals(t, b)
 			c.Start(b)
 		}
 		same(t, want, consume(t, c.Cluster, "t", len(want)))
@@ -147,5 +145,47 @@ func TestDurableWritesWaitForAFileDescriptor(t *testing.T) {
 		}
 		c.cutPower(t)
 		same(t, want, consume(t, c.Cluster, "t", len(want)))
+	})
+}
+
+func removeJournals(t *testing.T, brokers ...*brokerdtest.Broker) {
+	for _, b := range brokers {
+		if err := os.Remove(filepath.Join(b.Dir, partlog.JournalName)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestABrokerStopsUsingAJournalThatWasDeleted(t *testing.T) {
+	t.Parallel()
+	for _, later := range []int{0, 10} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newJournalCluster(t)
+			c.CreateTopic("t", 1, 3, durableTopic)
+			client := c.Client(kgo.ProducerLinger(0))
+			want := produceSlowly(t, client, 0, 10)
+			removeJournals(t, c.Brokers...)
+			time.Sleep(2 * time.Second)
+			want = append(want, produceSlowly(t, client, len(want), later)...)
+			c.cutPower(t)
+			same(t, want, consume(t, c.Cluster, "t", len(want)))
+		})
+	}
+}
+
+func TestALeaderReportsTheRecordsOfALostJournalAsGivenUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newJournalCluster(t)
+		c.CreateTopic("t", 1, 1, nil)
+		produceSlowly(t, c.Client(kgo.ProducerLinger(0)), 0, 10)
+		b := c.Leader("t", 0)
+		c.powerOff(t)
+		removeJournals(t, b)
+		c.Start(b)
+		if tail, _ := onlyTail(t, c.Cluster, b); !tail.GivenUp || tail.First >= 10 || tail.Last >= tail.First {
+			t.Fatalf("got %+v, want a range without an end that begins below offset 10", tail)
+		}
+		awaitGivenUp(c.Cluster, b, 1)
 	})
 }

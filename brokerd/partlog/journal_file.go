@@ -127,6 +127,9 @@ func (f *journalFile) decodeHeader(h *journalHalf, raw []byte) error {
 // The file is filled with zeros once. Later writes then change no metadata, which would cost a second disk write each.
 func (j *Journal) Create(ctx context.Context, bytes int64) error {
 	fsys, name := j.opts.FS, filepath.Join(j.opts.Dir, JournalName)
+	if err := removeFile(fsys, name+tmpSuffix); err != nil { // Open would follow a symbolic link
+		return fmt.Errorf("create %s: %w", name, noSpace(err))
+	}
 	file, err := fsys.Open(name+tmpSuffix, true)
 	if err != nil {
 		return fmt.Errorf("create %s: %w", name, noSpace(err))

@@ -31,6 +31,9 @@ func journalMarkName(journal, serial uint64) string {
 	return fmt.Sprintf("%s%016x-%016x", journalMarkPrefix, journal, serial)
 }
 
+// IsJournalMark reports whether a file in a log's directory says that a journal may have bytes that the segments lack.
+func IsJournalMark(name string) bool { return strings.HasPrefix(name, journalMarkPrefix) }
+
 // logTail is the part of a log that is not durable yet: the bytes from..to of a segment, which end at offset next.
 type logTail struct {
 	log            *Log

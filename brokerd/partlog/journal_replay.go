@@ -92,7 +92,7 @@ type replay struct {
 	file *journalFile
 	// logs maps the serial number of a journal mark to its log.
 	logs map[uint64]*replayedLog
-	// missed has the serial numbers of the logs without a directory, 8 bytes each.
+	// missed has the serial numbers of the logs with a gap or without a directory, 8 bytes each.
 	missed []byte
 }
 
@@ -211,6 +211,7 @@ func (r *replay) apply(e journalEntry) error {
 	}
 	r.Gaps = append(r.Gaps, JournalGap{Dir: l.dir, Offset: int64(binary.BigEndian.Uint64(e.batches))})
 	_, err = RemoveCompleteMark(r.opts.FS, l.dir)
+	r.missed = binary.BigEndian.AppendUint64(r.missed, e.mark)
 	return err
 }
 

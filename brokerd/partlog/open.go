@@ -50,7 +50,7 @@ func (l *Log) prepareDir() ([]string, error) {
 			err = removeFile(fsys, filepath.Join(l.dir, name))
 		case name == removingName:
 			err = finishRemoval(fsys, l.dir)
-		case strings.HasPrefix(name, journalMarkPrefix):
+		case IsJournalMark(name):
 			err = l.removeOldJournalMark(name)
 		default:
 			kept = append(kept, name)

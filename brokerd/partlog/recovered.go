@@ -22,7 +22,7 @@ type Recovered struct {
 	LostTo int64
 	// Repaired lists the files that were missing or damaged and have been rebuilt.
 	Repaired []string
-	// JournalMissing is true if the log was using a journal that is missing or damaged now, or was away during its replay.
+	// JournalMissing is true if the log was using a journal that is missing or damaged now, or could not take its entries.
 	// After a power cut, the log may lack durable records.
 	JournalMissing bool
 }

@@ -115,7 +115,7 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) 
 		m.logRoleError(p, "cannot become leader", err)
 		return
 	}
-	m.noteLoss(p, passedOver(c, img))
+	m.noteLoss(p, c, img)
 	if c.NewLeaderEpoch {
 		m.logger.Log(level, "became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
 	}
@@ -237,7 +237,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 		}
 	}
 	if log.Recovered().JournalMissing {
-		d.journalDamaged(fmt.Sprintf("%s-%d has missed the replay of its journal: the journal or the log was moved or deleted", topic, id.Partition))
+		d.journalDamaged(fmt.Sprintf("%s-%d has missed the replay of its journal: the journal or the log was damaged, moved or deleted", topic, id.Partition))
 	}
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.host, p.dir = d.host, d

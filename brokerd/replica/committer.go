@@ -49,7 +49,7 @@ func (c *committer) add(p *Partition) {
 	switch {
 	case p.completeMarkDue():
 		c.own.add(p)
-	case c.dir.journal.Ready():
+	case c.dir.journal.usable():
 		c.journaled.add(p)
 	default:
 		c.dir.journal.countFlush()

@@ -126,7 +126,7 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	p.mu.Lock()
 	high := p.highWatermark()
-	p.lostTo = 0 // another replica leads
+	p.lostTo, p.missedJournal = 0, false // another replica leads
 	p.mu.Unlock()
 	switch {
 	case c.diverging != nil:

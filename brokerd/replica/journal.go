@@ -16,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 const (
@@ -30,6 +31,8 @@ const (
 	journalAfterFlushes = 1000
 	// journalInterval is also how often the journal gets a checkpoint, which bounds the work of a replay.
 	journalInterval = time.Minute
+	// journalWatchInterval is how often the broker checks that the journal's file still exists.
+	journalWatchInterval = time.Second
 )
 
 // JournalConfig overrides the constants of the journal in tests. A zero field selects the default.
@@ -50,8 +53,18 @@ type directoryJournal struct {
 	flushes      atomic.Int64
 	afterFlushes int64
 	wanted       chan struct{}
-	// damage describes the first damage that the start has found. absence says why the journal could not be created.
+	// damage describes the first damage that the start has found. absence says why the journal cannot be used.
 	damage, absence atomic.Pointer[string]
+	// pathWatch detects that the file was deleted. After the start, only runJournal uses it.
+	pathWatch disk.PathWatch
+}
+
+// usable reports whether a commit to the journal makes records durable.
+func (j *directoryJournal) usable() bool { return j.Ready() && j.absence.Load() == nil }
+
+// watchJournal remembers which file is the journal.
+func (d *directory) watchJournal() {
+	d.journal.pathWatch, _ = disk.WatchPath(filepath.Join(d.Path, partlog.JournalName)) // without a file, Check returns nil
 }
 
 // AllowJournal lets a log directory use a journal and complete marks. Call it once the directory's meta file makes older
@@ -116,6 +129,7 @@ func (m *Manager) openJournal(d *directory) error {
 	}
 	d.journal.Journal, d.journal.wanted = j, make(chan struct{}, 1)
 	d.journal.afterFlushes = cmp.Or(m.cfg.Journal.AfterFlushes, journalAfterFlushes)
+	d.watchJournal()
 	d.reportReplay(replayed)
 	return nil
 }
@@ -129,7 +143,6 @@ func (d *directory) reportReplay(replayed partlog.Replayed) {
 	}
 	for _, gap := range replayed.Gaps {
 		d.logger.Error("log has lost records before those in the journal", "log", gap.Dir, "journal_offset", gap.Offset)
-		d.journalDamaged(fmt.Sprintf("the journal has records of %s from offset %d on, but the log has lost earlier ones", filepath.Base(gap.Dir), gap.Offset))
 	}
 }
 
@@ -150,8 +163,9 @@ func (j *directoryJournal) countFlush() {
 // runJournal creates the journal of d when it is needed, and runs its checkpoints. Each directory has its own goroutine,
 // because both take long.
 func (m *Manager) runJournal(ctx context.Context, d *directory) {
-	tick := time.NewTicker(journalInterval)
+	tick, watch := time.NewTicker(journalInterval), time.NewTicker(journalWatchInterval)
 	defer tick.Stop()
+	defer watch.Stop()
 	for d.err() == nil {
 		select {
 		case <-ctx.Done():
@@ -160,6 +174,8 @@ func (m *Manager) runJournal(ctx context.Context, d *directory) {
 			m.maybeCreateJournal(ctx, d)
 		case <-d.journal.CheckpointDue():
 			m.checkpointJournal(d)
+		case <-watch.C:
+			m.maybeRetireJournal(d)
 		case <-tick.C:
 			d.journal.flushes.Store(0)
 			m.checkpointJournal(d)
@@ -180,10 +196,26 @@ func (m *Manager) maybeCreateJournal(ctx context.Context, d *directory) {
 		err = d.journal.Create(ctx, bytes)
 	}
 	if err == nil {
+		d.watchJournal()
 		d.journal.absence.Store(nil)
 		m.logger.Info("journal created", "dir", d.Path, "bytes", bytes)
 	} else if ctx.Err() == nil && d.journal.absence.Swap(new(err.Error())) == nil {
 		m.logger.Warn("cannot create the journal; durable partitions are safe, but each needs its own fsyncs", "dir", d.Path, "error", err)
+	}
+}
+
+// maybeRetireJournal stops using a journal whose file was deleted or replaced, and flushes the logs that depend on it. Writes
+// to the open file would still succeed, but no start could replay them.
+func (m *Manager) maybeRetireJournal(d *directory) {
+	err := d.journal.pathWatch.Check()
+	if !errors.Is(err, disk.ErrGone) {
+		return
+	}
+	if d.journal.absence.Swap(new(err.Error()+"; restart the broker")) == nil {
+		m.logger.Warn("the journal is gone; each durable partition needs its own fsyncs until the broker restarts", "dir", d.Path, "error", err)
+	}
+	for range 2 { // both halves; the next call covers a commit that is still running
+		m.checkpointJournal(d)
 	}
 }
 

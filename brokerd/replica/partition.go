@@ -68,6 +68,8 @@ type Partition struct {
 	retained retentionLimits
 	// lostTo is the checkpointed high watermark if the log was shorter when it was opened; see Manager.noteLoss.
 	lostTo int64
+	// missedJournal is true if the log may lack records that only its journal had, until it leads or copies from a leader.
+	missedJournal bool
 	// uncleanable is true if compaction found corrupt data. The cleaner skips the log until the broker restarts.
 	uncleanable bool
 	// listed is true while the partition is in transacting.
@@ -84,7 +86,7 @@ func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64
 		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, settings: new(topicconfig.Settings),
 		host: &host{requestFlush: func(*Partition) {}, flushLog: (*partlog.Log).Flush},
 	}
-	p.flushing.complete = log.Complete()
+	p.flushing.complete, p.missedJournal = log.Complete(), log.Recovered().JournalMissing
 	if high > log.EndOffset() {
 		p.lostTo = high
 	}

@@ -238,10 +238,12 @@ func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
 // so the loss would leave no trace.
 //
 // The range is known if the log ends below its checkpointed high watermark, for example after a power failure of all
-// replicas. If the election has only passed over a replica, the range has no end.
-func (m *Manager) noteLoss(p *Partition, passedOver bool) {
+// replicas. If the election has only passed over a replica, or the winner has lost its journal, the range has no end.
+func (m *Manager) noteLoss(p *Partition, c fsm.LocalPartition, img *fsm.Image) {
 	p.mu.Lock()
-	if p.leader == nil || p.lostTo <= p.leader.epochStart && !passedOver {
+	mayLack := passedOver(c, img) || p.missedJournal && c.New.Recovering
+	p.missedJournal = false
+	if p.leader == nil || p.lostTo <= p.leader.epochStart && !mayLack {
 		p.mu.Unlock()
 		return
 	}

@@ -96,16 +96,16 @@ func (b *probedBroker) nearlyFull(img *fsm.Image) *Problem {
 	return nil
 }
 
-// journalNotes describes the journals that were damaged or could not be created. If damage has lost acknowledged records in
+// journalNotes describes the journals that were damaged or cannot be used. If damage has lost acknowledged records in
 // all replicas, givenUpProblem reports that.
 func (b *probedBroker) journalNotes() (notes []string) {
 	for _, d := range b.current().GetDirectories() {
 		if damage := d.GetJournalDamage(); damage != "" {
 			notes = append(notes, fmt.Sprintf("when %s started, the journal in %s could not restore all records: %s. "+
-				"Its replicas copy missing records from their leaders. Check the device", b.name(), d.GetPath(), damage))
+				"Its replicas copy missing records from other replicas, if those have them. Check the device", b.name(), d.GetPath(), damage))
 		}
 		if why := d.GetNoJournal(); why != "" {
-			notes = append(notes, fmt.Sprintf("%s cannot create a journal in %s: %s. Durable topics are safe, but slower until there is more free space",
+			notes = append(notes, fmt.Sprintf("%s has no journal in %s: %s. Durable topics are safe, but slower",
 				b.name(), d.GetPath(), why))
 		}
 	}

@@ -19,7 +19,7 @@ func givenUpProblem(broker int32, h *quorumv1.BrokerHealth) *Problem {
 	what := fmt.Sprintf("they may have been acknowledged, and broker %d has kept them", broker)
 	fix := fmt.Sprintf("print them with `skiff log dump %s`, and produce them again if you need them", r.GetPath())
 	if r.GetLastOffset() < r.GetFirstOffset() {
-		what = "a missing replica may have had more acknowledged records than the new leader"
+		what = "a damaged journal or a missing replica may have had more acknowledged records than the new leader"
 		fix = "note the offset; a replica that returns saves such records, and otherwise produce them again from their source"
 	} else if !r.GetKept() {
 		what = fmt.Sprintf("they were committed, but broker %d had lost them when it became the leader", broker)

@@ -776,7 +776,7 @@ type DirectoryHealth struct {
 	LargestTopics []*TopicSize `protobuf:"bytes,8,rep,name=largest_topics,json=largestTopics,proto3" json:"largest_topics,omitempty"`
 	// journal_damage is set if the journal could not restore all records when the broker started.
 	JournalDamage string `protobuf:"bytes,9,opt,name=journal_damage,json=journalDamage,proto3" json:"journal_damage,omitempty"`
-	// no_journal is set if the directory needs a journal, and says why it could not be created.
+	// no_journal is set if the directory needs a journal, and says why it cannot use one.
 	NoJournal     string `protobuf:"bytes,10,opt,name=no_journal,json=noJournal,proto3" json:"no_journal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
