@@ -38,6 +38,9 @@ func waitingPartition(ctx context.Context, c *client.Client, img *fsm.Image) *Pr
 			awaited = append(awaited, fmt.Sprint("broker ", broker))
 		}
 		who := strings.Join(awaited, " and ")
+		if el.Complete {
+			return newProblem(ProblemNotReady, fmt.Sprintf("wait, or bring %s back", who), "partition %s has no leader and waits for %s; %s", name, who, el.Wait)
+		}
 		return newProblem(ProblemNotReady, fmt.Sprintf("bring %s back; `skiff explain %s` has the details", who, name),
 			"partition %s has no leader and waits for %s, which may have records that the other replicas lack; %s",
 			name, who, strings.Join(append(el.Logs, "to give up, "+el.GiveUp), "; "))

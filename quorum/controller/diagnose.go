@@ -34,7 +34,7 @@ func (e *Env) describeLeaderless(img *fsm.Image, topic *fsm.Topic) []*controller
 			item.Logs = append(item.Logs, r.held.toProto(r.broker, true))
 		}
 		if left, ok := e.recoveryIn(img, l); ok {
-			item.ElectionInMs = proto.Int64(left.Milliseconds())
+			item.ElectionInMs, item.HasCompleteLog = proto.Int64(left.Milliseconds()), l.winnerHasAllRecords()
 		}
 		if list = append(list, item); len(list) == maxListed {
 			break

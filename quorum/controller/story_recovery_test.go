@@ -259,7 +259,8 @@ func (w *world) cmdDiagnose(d *datadriven.TestData) string {
 				text += ", " + reportText(log)
 			}
 			text += when(len(p.GetAwaitedBrokers()) > 0, fmt.Sprint(", awaits ", p.GetAwaitedBrokers()))
-			text += when(p.ElectionInMs != nil, fmt.Sprintf(", election in %d ms", p.GetElectionInMs())) + "\n"
+			text += when(p.ElectionInMs != nil, fmt.Sprintf(", election in %d ms", p.GetElectionInMs()))
+			text += when(p.GetHasCompleteLog(), ", complete log") + "\n"
 		}
 		return text
 	})

@@ -164,6 +164,8 @@ func TestALeaderlessPartition(t *testing.T) {
 	}}}
 	want(t, c.partition(), false, []string{"no leader", "the log on broker 3 ends at offset 2000"},
 		[]string{"must come back", "skiff elect --unclean orders-0", "or wait 1m30s"})
+	c.f.Live.Leaderless[0].HasCompleteLog = true
+	want(t, c.partition(), false, []string{"gives brokers [1] some time"}, []string{"wait 1m30s: the controller then elects a replica that has every committed record"})
 }
 
 func TestAStuckReassignment(t *testing.T) {

@@ -17,6 +17,9 @@ type Election struct {
 	Logs []string
 	// GiveUp says how to elect a leader without the awaited brokers. It is empty if no replica is available.
 	GiveUp string
+	// Wait says when the controller elects a leader by itself, or is empty. If Complete is true, that loses no record.
+	Wait     string
+	Complete bool
 }
 
 // PendingElection describes a partition that has no leader and does not await inventories. name is, for example,
@@ -40,6 +43,13 @@ func PendingElection(f Facts, name string, number int32, p fsm.Partition) Electi
 	if len(available) > 0 {
 		el.GiveUp = fmt.Sprintf("elect the longest log of brokers %v, and lose the records that it lacks: skiff elect --unclean %s", available, name)
 	}
+	if live != nil && live.ElectionInMs != nil {
+		left, winner := (time.Duration(live.GetElectionInMs()) * time.Millisecond).Round(time.Second), "the most complete available log"
+		if el.Complete = live.GetHasCompleteLog(); el.Complete {
+			winner = "a replica that has every committed record on disk"
+		}
+		el.Wait = fmt.Sprintf("wait %s: the controller then elects %s", left, winner)
+	}
 	return el
 }
 
@@ -55,12 +65,17 @@ func (f Facts) leaderless(number int32) *controllerv1.LeaderlessPartition {
 
 // leaderless lists the replicas that could lead, why each is unavailable, and what an unclean election would choose from.
 func (e *Explanation) leaderless(f Facts, number int32, p fsm.Partition) {
+	el := PendingElection(f, e.Subject, number, p)
+	if el.Complete {
+		e.because("it has no leader: all in-sync replicas failed, and the controller gives brokers %v some time to return", el.Brokers)
+		e.needs("%s", el.Wait)
+		return
+	}
 	if complete := slices.Concat(p.ISR, p.ELR); len(complete) > 0 {
 		e.because("it has no leader: only replicas %v can lead without losing records, and none of them is available", complete)
 	} else {
 		e.because("it has no leader: the last in-sync replicas %v restarted and may have lost unflushed records, so all their logs must be compared", p.LastKnownELR)
 	}
-	el := PendingElection(f, e.Subject, number, p)
 	for _, log := range el.Logs {
 		e.because("%s", log)
 	}
@@ -70,8 +85,7 @@ func (e *Explanation) leaderless(f Facts, number int32, p fsm.Partition) {
 	if el.GiveUp != "" {
 		e.needs("or %s", el.GiveUp)
 	}
-	if live := f.leaderless(number); live != nil && live.ElectionInMs != nil {
-		left := (time.Duration(live.GetElectionInMs()) * time.Millisecond).Round(time.Second)
-		e.needs("or wait %s: the controller then elects the most complete available log", left)
+	if el.Wait != "" {
+		e.needs("or %s", el.Wait)
 	}
 }

@@ -115,7 +115,7 @@ func (d *dump) path(path string, notes io.Writer) error {
 	case isTail:
 		return d.tail(path, notes)
 	case isReplica:
-		return d.replica(path)
+		return d.replica(path, notes)
 	default:
 		return d.directory(path)
 	}

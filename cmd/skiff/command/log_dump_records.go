@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -54,7 +55,10 @@ func (d *dump) tail(path string, notes io.Writer) error {
 }
 
 // replica prints the records in the directory of a replica or a stray.
-func (d *dump) replica(dir string) error {
+func (d *dump) replica(dir string, notes io.Writer) error {
+	if names, _ := (partlog.OSFS{}).ReadDir(dir); slices.ContainsFunc(names, partlog.IsJournalMark) { // Inspect reports an error
+		fmt.Fprintln(notes, "this log uses the broker's journal; after a power failure, its end can be missing or look corrupt until the broker has started")
+	}
 	log, err := partlog.Inspect(nil, dir)
 	if err != nil {
 		return d.readError(err)

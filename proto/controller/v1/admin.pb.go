@@ -5766,6 +5766,8 @@ type LeaderlessPartition struct {
 	// awaited_brokers are still starting, or were fenced after the last in-sync replicas had failed. The election waits for
 	// their logs too.
 	AwaitedBrokers []int32 `protobuf:"varint,4,rep,packed,name=awaited_brokers,json=awaitedBrokers,proto3" json:"awaited_brokers,omitempty"`
+	// has_complete_log is true if the log that the controller will elect has every committed record (ADR 0147).
+	HasCompleteLog bool `protobuf:"varint,5,opt,name=has_complete_log,json=hasCompleteLog,proto3" json:"has_complete_log,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -5826,6 +5828,13 @@ func (x *LeaderlessPartition) GetAwaitedBrokers() []int32 {
 		return x.AwaitedBrokers
 	}
 	return nil
+}
+
+func (x *LeaderlessPartition) GetHasCompleteLog() bool {
+	if x != nil {
+		return x.HasCompleteLog
+	}
+	return false
 }
 
 var File_controller_v1_admin_proto protoreflect.FileDescriptor
@@ -6259,12 +6268,13 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"leaderless\x18\x01 \x03(\v2\".controller.v1.LeaderlessPartitionR\n" +
 	"leaderless\x121\n" +
 	"\x14refused_registration\x18\x02 \x01(\tR\x13refusedRegistration\x12\"\n" +
-	"\rrefused_at_ms\x18\x03 \x01(\x03R\vrefusedAtMs\"\xd1\x01\n" +
+	"\rrefused_at_ms\x18\x03 \x01(\x03R\vrefusedAtMs\"\xfb\x01\n" +
 	"\x13LeaderlessPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x05R\vpartitionId\x120\n" +
 	"\x04logs\x18\x02 \x03(\v2\x1c.controller.v1.ReplicaReportR\x04logs\x12)\n" +
 	"\x0eelection_in_ms\x18\x03 \x01(\x03H\x00R\felectionInMs\x88\x01\x01\x12'\n" +
-	"\x0fawaited_brokers\x18\x04 \x03(\x05R\x0eawaitedBrokersB\x11\n" +
+	"\x0fawaited_brokers\x18\x04 \x03(\x05R\x0eawaitedBrokers\x12(\n" +
+	"\x10has_complete_log\x18\x05 \x01(\bR\x0ehasCompleteLogB\x11\n" +
 	"\x0f_election_in_ms*e\n" +
 	"\fElectionType\x12\x1d\n" +
 	"\x19ELECTION_TYPE_UNSPECIFIED\x10\x00\x12\x1b\n" +
