@@ -82,7 +82,7 @@ func (s *journalStory) start() error {
 	}
 	for i := 0; i < len(s.logs) && err == nil; i++ {
 		if err = s.openLog(i); err == nil && s.logs[i].Recovered().JournalMissing {
-			s.t.Fatalf("log %d misses its journal", i)
+			s.t.Fatalf("I34: log %d misses its journal", i)
 		}
 	}
 	return err
