@@ -57,6 +57,20 @@ func TestACompleteMarkThatOpenDidNotFindNeverReturns(t *testing.T) {
 	}
 }
 
+func TestRecordsThatAKilledTruncationHasRemovedNeverReturn(t *testing.T) {
+	const filled = joined + "a0 a0 a0 commit "
+	for _, truncation := range []string{"truncate0", "startover0"} {
+		for cut, end := mustTell(t, filled).fsys.Ops(), mustTell(t, filled+truncation).fsys.Ops(); cut < end; cut++ {
+			fsys := newDisk()
+			fsys.CutAfter(cut)
+			s, err := tellOn(t, fsys, filled+truncation)
+			wantError(t, err, partlogtest.ErrPowerCut)
+			s = s.after(fsys.Kill(), err.Error())
+			s.after(s.fsys.PowerCut(), "a power cut after "+err.Error())
+		}
+	}
+}
+
 func TestALackOfFileDescriptorsFailsNeitherLogNorJournal(t *testing.T) {
 	s := mustTell(t, joined)
 	wantError(t, errors.Join(s.logs[0].SetComplete(true), s.run("a0 a1 commit")), nil)

@@ -202,9 +202,7 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 	if l.snapshot != nil && l.snapshot.offset > end {
 		l.snapshot = nil
 	}
-	m := l.currentMeta(false)
-	m.activeSize = cutPending
-	if err := l.writeMeta(m, l.view.Load().epochs); err != nil {
+	if err := l.markCutPending(); err != nil {
 		return err
 	}
 	if err := l.removeSnapshots(func(offset int64) bool { return offset > end }); err != nil {
@@ -216,6 +214,13 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 		}
 	}
 	return l.syncNames(l.view.Load().segments)
+}
+
+// markCutPending writes partition.meta before a truncation removes anything; see cutPending.
+func (l *Log) markCutPending() error {
+	m := l.currentMeta(false)
+	m.activeSize = cutPending
+	return l.writeMeta(m, l.view.Load().epochs)
 }
 
 // cutTo durably truncates the segment and its index at position. It holds s.loading, so that a concurrent reader cannot
@@ -262,7 +267,7 @@ func (l *Log) startOver(v *view, offset int64) error {
 	l.producers, l.snapshot = newProducers(l.opts.MaxProducers), nil
 	l.publishUndecided()
 	l.publish(&view{segments: []*segment{empty}, start: offset}, offset)
-	if err := l.writeMeta(l.currentMeta(false), l.view.Load().epochs); err != nil {
+	if err := l.markCutPending(); err != nil {
 		return err
 	}
 	if err := l.removeSnapshots(func(int64) bool { return true }); err != nil {
