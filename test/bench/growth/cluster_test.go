@@ -62,7 +62,8 @@ func startCluster(t *testing.T, results *column) *cluster {
 		}
 	}
 	// No measurement stops the last broker.
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.brokers[replicas-1].Addresses[0]), kgo.RetryTimeout(patience), kgo.RequestTimeoutOverhead(patience))
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.brokers[replicas-1].Addresses[0]), kgo.RetryTimeout(patience), kgo.RequestTimeoutOverhead(patience),
+		kgo.MetadataMinAge(100*time.Millisecond)) // restoreLeaders must see the newest topics
 	c.check(err)
 	t.Cleanup(client.Close)
 	c.admin = kadm.NewClient(client)
