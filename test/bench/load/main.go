@@ -122,6 +122,9 @@ func (o *options) selectSystems(list string) error {
 			o.systems = append(o.systems, name)
 		}
 	}
+	if slices.Contains(o.systems, skiff) {
+		o.systems = append(o.systems, smallBuffer)
+	}
 	if o.before != "" {
 		o.systems = append(o.systems, before)
 	}

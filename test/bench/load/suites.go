@@ -11,6 +11,8 @@ const (
 	kafka  = "kafka"
 	limit  = "limit"
 	before = "before"
+	// smallBuffer is Skiff with Kafka's default of socket.send.buffer.bytes.
+	smallBuffer = "skiff-100k"
 )
 
 const (
@@ -79,6 +81,7 @@ var (
 
 	withKafka        = []side{onSkiff, onKafka}
 	withLimit        = []side{onSkiff, onKafka, {name: limit, system: limit}}
+	withSmallBuffer  = append(slices.Clone(withLimit), side{name: smallBuffer, system: smallBuffer})
 	durableWithKafka = []side{onDurable, onKafka}
 	durableWithSkiff = []side{onDurable, onSkiff}
 )
@@ -96,8 +99,8 @@ var brokersSuite = &suite{
 		{name: "produce-franz", title: "Produce with franz-go", work: produceWithFranz, sides: withKafka},
 		{name: "produce-java", title: "Produce with Kafka's tool", work: produceWithJava, sides: withKafka, needsJars: true},
 		{name: "latency", title: "Produce 2,000 records/s with franz-go", work: paced(2000), sides: withKafka},
-		{name: "consume", title: "Consume", work: consume(readUncommitted), sides: withLimit, filled: true},
-		{name: "consume-committed", title: "Consume with read_committed", work: consume(readCommitted), sides: withLimit, filled: true},
+		{name: "consume", title: "Consume", work: consume(readUncommitted), sides: withSmallBuffer, filled: true},
+		{name: "consume-committed", title: "Consume with read_committed", work: consume(readCommitted), sides: withSmallBuffer, filled: true},
 		{name: "consume-franz", title: "Consume with franz-go", work: consumeWithFranz, sides: withKafka, filled: true},
 		{name: "consume-java", title: "Consume with Kafka's tool", work: consumeWithJava, sides: withKafka, filled: true, needsJars: true},
 		{name: "tail", title: "Produce and consume 500 records/s with franz-go", work: tailed(500), sides: []side{
@@ -119,8 +122,8 @@ var brokersSuite = &suite{
 			{load: "latency", unit: p99, of: skiff, base: kafka},
 			{load: "latency", unit: cpuPerRecord, of: skiff, base: kafka},
 		},
-		consumeRows("consume"), []row{{load: "consume", unit: cpuPerGB, of: skiff, base: limit, target: 2}},
-		consumeRows("consume-committed"), []row{{load: "consume-committed", unit: cpuPerGB, of: skiff, base: limit, target: 2}},
+		consumeRows("consume"), lightConsumeRows("consume"),
+		consumeRows("consume-committed"), lightConsumeRows("consume-committed"),
 		consumeRows("consume-franz"), consumeRows("consume-java"),
 		[]row{{load: "tail", unit: cpuPerRecord, of: "1000-partitions", base: "12-partitions", target: 1.2}},
 	),
@@ -145,6 +148,15 @@ func consumeRows(load string) []row {
 	return []row{
 		{load: load, unit: mbPerSecond, of: skiff, base: kafka, target: 1},
 		{load: load, unit: cpuPerGB, of: skiff, base: kafka, target: 0.7},
+	}
+}
+
+// lightConsumeRows returns the rows that only the light client has.
+func lightConsumeRows(load string) []row {
+	return []row{
+		{load: load, unit: cpuPerGB, of: skiff, base: limit, target: 2},
+		{load: load, unit: mbPerSecond, of: smallBuffer, base: kafka},
+		{load: load, unit: cpuPerGB, of: smallBuffer, base: kafka},
 	}
 }
 

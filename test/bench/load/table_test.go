@@ -72,7 +72,7 @@ func TestKafkaIsWarmWhenNoLoadStillImproves(t *testing.T) {
 // complete returns one turn of the given duration for every side of a suite.
 func complete(s *suite, seconds float64) (all results) {
 	for _, l := range s.loads {
-		for _, side := range l.sidesOn([]string{skiff, kafka, limit, before}) {
+		for _, side := range l.sidesOn([]string{skiff, smallBuffer, kafka, limit, before}) {
 			all = append(all, result{
 				Load: l.name, Side: side.name, Seconds: seconds, Records: 1, CPUSeconds: 1, ResidentBytes: 1, P50Ms: 1, P99Ms: 1, DiskRequests: 1, DiskBytes: 1,
 				machine: machine{DiskMBPerSecond: 1},
