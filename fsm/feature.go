@@ -13,9 +13,8 @@ import (
 const (
 	// FeatureVersion controls which records may be written, like Kafka's metadata.version. Level 1 is implicit.
 	FeatureVersion = "skiff.version"
-	// FeatureELR enables eligible leader replicas (KIP-966). At level 1 an ISR may become empty, and the controller
-	// tracks the replicas outside the ISR that still have all committed records. This works because a leader never
-	// advances the high watermark while its ISR is smaller than min.insync.replicas.
+	// FeatureELR is always 1: the controller tracks the replicas outside the ISR that still have all committed records
+	// (KIP-966). It is not stored.
 	FeatureELR = "eligible.leader.replicas.version"
 	// FeatureKafkaVersion exists only for Kafka's tools, which derive the cluster's release from it. Its level is
 	// always [KafkaVersionLevel] and is not stored.
@@ -37,7 +36,7 @@ const KafkaVersionLevel = 27
 // Supported returns the feature levels that this build supports, sorted by name. Processes send them when they
 // register.
 func Supported() []Feature {
-	return []Feature{{Name: FeatureELR, Min: 0, Max: 1}, {Name: FeatureVersion, Min: Level1, Max: NewestLevel}}
+	return []Feature{{Name: FeatureVersion, Min: Level1, Max: NewestLevel}}
 }
 
 // derivedFeature is a feature that Kafka's clients and tools read, and that no record stores (ADR 0057). Its level is
@@ -51,6 +50,7 @@ var derivedFeatures = []derivedFeature{
 	{Feature{Name: FeatureKafkaVersion, Min: KafkaVersionLevel, Max: KafkaVersionLevel}, Level1},
 	{Feature{Name: FeatureTransactionVersion, Min: 0, Max: 2}, Level3},
 	{Feature{Name: FeatureGroupVersion, Min: 0, Max: 1}, Level3},
+	{Feature{Name: FeatureELR, Min: 0, Max: 1}, Level1},
 }
 
 // Derived returns the features that are not stored, because their levels follow from [FeatureVersion].

@@ -28,13 +28,15 @@ func TestFeatureUpgradeNeedsEveryVoterRegistered(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
-		c.Init()
+		if err := initAtLevel(t, c, fsm.Level2); err != nil {
+			t.Fatal(err)
+		}
 		absent := c.Nodes[2]
 		c.Crash(absent)
 		upgrade := func() string {
 			awaitRegistered(c)
 			resp, _, err := active.Do(t.Context(), c.Active().Loop(), controller.UpdateFeatures, &controllerv1.UpdateFeaturesRequest{
-				Updates: []*controllerv1.FeatureUpdate{{Name: fsm.FeatureELR, Level: 1, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE}},
+				Updates: []*controllerv1.FeatureUpdate{{Name: fsm.FeatureVersion, Level: fsm.NewestLevel, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE}},
 			}, nil, fsm.UUID{})
 			if err != nil {
 				t.Fatal(err)

@@ -34,17 +34,17 @@ func TestFeaturesOfTheCluster(t *testing.T) {
 		elr       = "supported eligible.leader.replicas.version 0 to 1\n"
 		always    = "supported skiff.version 1 to 3\nsupported metadata.version 27 to 27\n"
 		derived   = "supported transaction.version 0 to 2\nsupported group.version 0 to 1\n"
-		finalized = "finalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\n"
+		finalized = "finalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\nfinalized eligible.leader.replicas.version 1 to 1\n"
 	)
 	epoch := fmt.Sprint("epoch ", ts.image().AppliedOffset())
-	for version, want := range map[int16]string{2: "epoch -1", 3: always + finalized + epoch, 4: elr + always + derived + finalized + epoch} {
+	for version, want := range map[int16]string{2: "epoch -1", 3: always + finalized + epoch, 4: always + derived + elr + finalized + epoch} {
 		if got := featuresOf(t, ts, version); got != want {
 			t.Errorf("version %d:\n%s\nwant\n%s", version, got, want)
 		}
 	}
-	ts.setImage(withLevel(t, withLevel(t, ts.image(), fsm.FeatureELR, 1), fsm.FeatureVersion, fsm.Level3))
-	want := fmt.Sprint(elr, always, derived, "finalized eligible.leader.replicas.version 1 to 1\nfinalized skiff.version 3 to 3\n",
-		"finalized metadata.version 27 to 27\nfinalized transaction.version 2 to 2\nfinalized group.version 1 to 1\nepoch ", ts.image().AppliedOffset())
+	ts.setImage(withLevel(t, ts.image(), fsm.FeatureVersion, fsm.Level3))
+	want := fmt.Sprint(always, derived, elr, "finalized skiff.version 3 to 3\n",
+		"finalized metadata.version 27 to 27\nfinalized transaction.version 2 to 2\nfinalized group.version 1 to 1\nfinalized eligible.leader.replicas.version 1 to 1\nepoch ", ts.image().AppliedOffset())
 	if got := featuresOf(t, ts, 4); got != want {
 		t.Errorf("after an upgrade:\n%s\nwant\n%s", got, want)
 	}

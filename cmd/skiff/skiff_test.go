@@ -86,12 +86,10 @@ func checkConfig(k tool) {
 	}
 }
 
-// features checks that an upgrade warns about its irreversible effects.
+// features checks that eligible leader replicas cannot be turned off.
 func features(k tool) {
 	k.t.Helper()
-	var lowered []any // new clusters start with the feature enabled
-	k.runJSON(&lowered, "feature", "downgrade", "eligible.leader.replicas.version=0")
-	k.warns("this cannot be undone: eligible.leader.replicas.version can be downgraded again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
+	k.fails("", "cannot be set to 0", "feature", "downgrade", "eligible.leader.replicas.version=0")
 }
 
 func topics(k tool) {

@@ -96,14 +96,14 @@ func (c *configuring) alter(r *controllerv1.AlterConfigsResource) *controllerv1.
 		return err
 	}
 	for _, key := range slices.Sorted(maps.Keys(now)) {
-		if err := c.env.checkConfig(c.img, resource, key, now[key]); err != nil {
+		if err := checkConfig(resource, key, now[key]); err != nil {
 			return err
 		}
 	}
 	if err := topicconfig.ValidateTogether(now); err != nil {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG, "%s", err)
 	}
-	if err := cmp.Or(c.checkELR(resource, was, now), c.checkNewMinISR(resource, was, now)); err != nil {
+	if err := cmp.Or(checkMinISRKept(resource, was, now), c.checkNewMinISR(resource, was, now)); err != nil {
 		return err
 	}
 	if r.GetType() == resourceGroup {
@@ -231,7 +231,7 @@ func splitList(value string) []string {
 }
 
 // checkConfig validates one value. Keys that the controller reads cannot be set for a single broker.
-func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, value string) *controllerv1.Error {
+func checkConfig(resource fsm.ConfigResource, key, value string) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 	code := invalid
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER {
@@ -239,11 +239,8 @@ func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, valu
 		if resource.Name != "" && slices.Contains(topicconfig.BalanceKeys(), key) {
 			return itemError(invalid, "%s cannot be set for a single broker; set it for the cluster", key)
 		}
-		if resource.Name != "" && key == topicconfig.UncleanLeaderElectionEnable {
+		if resource.Name != "" && (key == topicconfig.UncleanLeaderElectionEnable || key == topicconfig.MinInSyncReplicas) {
 			return itemError(invalid, "%s cannot be set for a single broker; set it for the cluster or for a topic", key)
-		}
-		if resource.Name != "" && key == topicconfig.MinInSyncReplicas && img.FeatureLevel(fsm.FeatureELR) > 0 {
-			return itemError(invalid, "%s cannot be set for a single broker while %s is on; set it for the cluster or for a topic", key, fsm.FeatureELR)
 		}
 	}
 	if err := topicconfig.SchemaOf(resource).Validate(key, value); err != nil {
@@ -252,16 +249,16 @@ func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, valu
 	return nil
 }
 
-// checkELR refuses to delete the cluster's min.insync.replicas while ELR is on. Brokers would fall back to their own
+// checkMinISRKept refuses to delete the cluster's min.insync.replicas. Brokers would fall back to their own
 // files and could disagree with the controller (KIP-966).
-func (c *configuring) checkELR(resource fsm.ConfigResource, was, now map[string]string) *controllerv1.Error {
-	if c.img.FeatureLevel(fsm.FeatureELR) == 0 || resource != fsm.BrokerResource("") {
+func checkMinISRKept(resource fsm.ConfigResource, was, now map[string]string) *controllerv1.Error {
+	if resource != fsm.BrokerResource("") {
 		return nil
 	}
 	_, had := was[topicconfig.MinInSyncReplicas]
 	if _, has := now[topicconfig.MinInSyncReplicas]; had && !has {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
-			"the cluster's %s cannot be deleted while %s is on; set another value instead", topicconfig.MinInSyncReplicas, fsm.FeatureELR)
+			"the cluster's %s cannot be deleted, because all brokers must use the same value; set another value instead", topicconfig.MinInSyncReplicas)
 	}
 	return nil
 }
@@ -310,7 +307,7 @@ func (c *configuring) write(resource fsm.ConfigResource, was, now map[string]str
 			continue
 		}
 		c.records = append(c.records, configRecord(resource, key, value, has))
-		if key == topicconfig.MinInSyncReplicas && c.img.FeatureLevel(fsm.FeatureELR) > 0 {
+		if key == topicconfig.MinInSyncReplicas {
 			c.records = append(c.records, clearELRRecord(resource))
 		}
 	}

@@ -61,7 +61,6 @@
 // The partition's state determines what it waits for:
 //
 //	state                    waits for                                  elected by
-//	ISR [1], ELR off         broker 1                                   unfence
 //	ISR [], ELR [1 2]        broker 1 or 2, with a complete log         unfence
 //	last known ELR [1 2]     their logs, and those of running replicas  ElectLongestLogs (unclean)
 //	the same, one replica    that replica                               unfence (unclean)

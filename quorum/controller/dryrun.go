@@ -239,7 +239,7 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 	if after.Level() > before.Level() {
 		lines = append(lines, fmt.Sprintf("%s cannot be downgraded, and builds that do not support level %d will refuse to start", FeatureName, after.Level()))
 	}
-	return append(lines, raisedELR(before, after, records)...)
+	return lines
 }
 
 // pendingUncleanElections warns of the elections that follow when a request turns unclean.leader.election.enable on.
@@ -310,20 +310,6 @@ func lostELRs(delta *fsm.Delta, records []*metadatav1.Record) []string {
 				lines = append(lines, fmt.Sprintf("%s-%d: the eligible leader replicas %v are cleared; they can lead without an unclean election only after they rejoin the ISR",
 					t.Name, p.Partition, p.Old.ELR))
 			}
-		}
-	}
-	return lines
-}
-
-// raisedELR warns of the lasting effects of turning ELR on.
-func raisedELR(before, after *fsm.Image, records []*metadatav1.Record) []string {
-	if before.FeatureLevel(fsm.FeatureELR) > 0 || after.FeatureLevel(fsm.FeatureELR) == 0 {
-		return nil
-	}
-	lines := []string{fmt.Sprintf("%s can be downgraded again only while no partition has an empty ISR", fsm.FeatureELR)}
-	for _, r := range records {
-		if c := r.GetConfig(); c != nil && c.Value == nil {
-			return append(lines, fmt.Sprintf("per-broker values of %s are deleted, and a downgrade does not restore them", topicconfig.MinInSyncReplicas))
 		}
 	}
 	return lines

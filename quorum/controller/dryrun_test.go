@@ -65,9 +65,6 @@ func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 			Entity: []*metadatav1.QuotaEntity{{Type: "user", Name: proto.String("alice")}}, Changes: []*controllerv1.QuotaChange{{Key: "producer_byte_rate", Value: value}},
 		}}})
 	}
-	feature := func(level int32, kind controllerv1.FeatureUpdateType) []string {
-		return valuesOf(w, UpdateFeatures, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{{Name: fsm.FeatureELR, Level: level, Type: kind}}})
-	}
 	hold := func(hold metadatav1.BrokerHold) []string {
 		return valuesOf(w, HoldBroker, &controllerv1.HoldBrokerRequest{BrokerId: 1, Hold: hold})
 	}
@@ -78,15 +75,7 @@ func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 		{configs(resourceTopic, "orders", "retention.ms", nil), []string{"retention.ms of topic orders: 2000 -> not set: 5000 from the cluster"}},
 		{quota(proto.Float64(1 << 30)), []string{"producer_byte_rate of user alice: not set -> 1073741824"}},
 		{quota(nil), []string{"producer_byte_rate of user alice: 1073741824 -> not set"}},
-		{configs(resourceBroker, "1", "min.insync.replicas", proto.String("2")), []string{"min.insync.replicas of broker 1: not set -> 2"}},
-		{feature(1, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE), []string{
-			"feature eligible.leader.replicas.version: level 0 -> level 1", "min.insync.replicas of cluster: not set -> 1", "min.insync.replicas of broker 1: 2 -> not set",
-			"eligible.leader.replicas.version can be downgraded again only while no partition has an empty ISR",
-			"per-broker values of min.insync.replicas are deleted, and a downgrade does not restore them",
-		}},
-		{feature(0, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE), []string{
-			"feature eligible.leader.replicas.version: level 1 -> level 0",
-		}},
+		{configs(resourceBroker, "1", "log.retention.ms", proto.String("2")), []string{"log.retention.ms of broker 1: not set -> 2"}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_DRAINED), []string{"hold of broker 1: none -> drained"}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_FENCED), []string{"hold of broker 1: drained -> fenced"}},
 	} {
@@ -150,8 +139,6 @@ func TestDryRunWarnsOnlyOfELRsThatAreCleared(t *testing.T) {
 	for id := range int32(3) {
 		w.up(id + 1)
 	}
-	on := &controllerv1.FeatureUpdate{Name: fsm.FeatureELR, Level: 1, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE}
-	commit(w, UpdateFeatures(w.img, w.env, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{on}}), nil)
 	w.create("led", []int32{1, 2})
 	w.create("leaderless", []int32{2, 3})
 	h.configure("led", "min.insync.replicas", "2")

@@ -128,6 +128,8 @@ func (s *rolling) start(id int32, clean bool) {
 	req := s.registration(id)
 	if was, ok := s.img.Broker(id); ok && clean {
 		req.PreviousBrokerEpoch = was.Epoch
+	} else if ok {
+		req.IntactSinceBrokerEpoch = new(was.Epoch) // only the process was killed
 	}
 	d := RegisterBroker(s.img, s.env, req)
 	s.apply(d.Batches, d.Update)

@@ -7,7 +7,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// eligibility holds the inputs for the eligible leader replicas (ELR) of KIP-966. The zero value means that ELR is off.
+// eligibility holds the inputs for the eligible leader replicas (ELR) of KIP-966.
 //
 // The high watermark stops while the ISR is smaller than min.insync.replicas. A replica that leaves the ISR at that
 // point keeps every committed record, so it can still be elected safely. With min.insync.replicas=2:
@@ -21,8 +21,6 @@ import (
 //
 // Without the ELR, the partition would have to wait for broker 1.
 type eligibility struct {
-	// elr is true if the feature is enabled.
-	elr bool
 	// minISR is the topic's min.insync.replicas.
 	minISR int
 	// lost is a broker that must leave the ELR, or nil.
@@ -59,7 +57,7 @@ func (e *Env) eligibility(img *fsm.Image, topic fsm.UUID) eligibility {
 	if t, ok := img.Topic(topic); ok {
 		minISR = int(topicconfig.MinInSync(img, e.Defaults.Topics, t.Name()))
 	}
-	return eligibility{elr: img.FeatureLevel(fsm.FeatureELR) > 0, minISR: minISR}
+	return eligibility{minISR: minISR}
 }
 
 // change returns a builder for a partition. It narrows mayLead to replicas in online directories.
@@ -80,7 +78,7 @@ func (e *Env) change(img *fsm.Image, id fsm.PartitionID, was fsm.Partition, mayL
 // ELR [2 3]. Two separate steps give only [2], because [1 2] could commit records in between. This is why brokers that
 // fail together are fenced in one decision.
 func (c *change) eligible() (elr, lastKnown []int32) {
-	if !c.elr || c.was.AwaitingInventory || c.enough(c.isr) {
+	if c.was.AwaitingInventory || c.enough(c.isr) {
 		return nil, nil
 	}
 	for _, id := range c.replicas {
@@ -133,18 +131,9 @@ func (c *change) sameOrder(elr []int32) []int32 {
 // lastKnownLeader returns the only replica of a partition, if it is available again after an unclean restart. It may
 // have lost unflushed records, but there is no other log to compare. With several replicas, [ElectLongestLogs] decides.
 func (c *change) lastKnownLeader(elr, lastKnown []int32) (int32, bool) {
-	if !c.elr || c.was.Leader != noLeader || len(c.isr) > 0 || len(elr) > 0 || len(c.replicas) != 1 {
+	if c.was.Leader != noLeader || len(c.isr) > 0 || len(elr) > 0 || len(c.replicas) != 1 {
 		return noLeader, false
 	}
 	id := c.replicas[0]
 	return id, slices.Contains(lastKnown, id) && c.mayLead(id)
-}
-
-// keepLastMember keeps one member in the ISR when ELR is off. Nothing else would record which replica can be elected
-// cleanly.
-func (c *change) keepLastMember(now *fsm.Partition) {
-	now.ISR, now.ELR, now.LastKnownELR = c.lastMember(), nil, nil
-	if len(now.ISR) == 0 { // emptied while ELR was on, so keep the lists from then
-		now.ELR, now.LastKnownELR = c.was.ELR, c.was.LastKnownELR
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -23,7 +22,7 @@ func requireLevel(img *fsm.Image, level int32, what string) *Refusal {
 // UpdateFeatures implements Kafka's UpdateFeatures version 2 (KIP-584): either all updates apply or none does.
 //
 // This build, every voter and every registered broker must support the new level, because they all fold the same
-// records. A downgrade must be marked as one. It is refused while the metadata depends on the higher level.
+// records. A downgrade must be marked as one.
 func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRequest) Decision[*controllerv1.UpdateFeaturesResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.UpdateFeaturesResponse]{Refused: refused}
@@ -40,8 +39,8 @@ func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRe
 		seen[update.GetName()] = true
 		failed = cmp.Or(failed, err)
 		reply.Features = append(reply.Features, &controllerv1.FeatureUpdateResult{Name: update.GetName(), Error: err})
-		if err == nil {
-			records = append(records, env.updateRecords(img, update)...)
+		if name, level := update.GetName(), update.GetLevel(); err == nil && level != img.FinalizedLevel(name) {
+			records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: name, Level: level}}})
 		}
 	}
 	if failed != nil {
@@ -122,90 +121,11 @@ func supports(features []fsm.Feature, name string, level int32) bool {
 	return level == 0 || (name == FeatureName && level == fsm.Level1)
 }
 
-// checkDowngrade refuses to turn ELR off while a partition has an empty ISR. Only the ELR records which replicas of
-// that partition are complete, so it could never again have a clean election (I8).
-//
-// [FeatureName] is never lowered, because logs and snapshots may already have records of the higher level.
+// checkDowngrade never lowers [FeatureName], because logs and snapshots may already have records of the higher level.
 func checkDowngrade(img *fsm.Image, name string, level int32) *controllerv1.Error {
 	if name == FeatureName && level < img.Level() {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
 			"%s cannot be downgraded from %d to %d: the nodes may have stored data that older builds cannot read", name, img.Level(), level)
 	}
-	if name != fsm.FeatureELR || level > 0 {
-		return nil
-	}
-	for id := range img.Leaderless() {
-		p, ok := img.Partition(id)
-		if !ok || len(p.ISR) > 0 || p.AwaitingInventory {
-			continue
-		}
-		topic, _ := img.Topic(id.Topic)
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
-			"cannot downgrade while partition %s-%d has an empty ISR; first start one of its eligible replicas %v",
-			topic.Name(), id.Partition, p.ELR)
-	}
 	return nil
-}
-
-// updateRecords returns the level's record and the config changes that it requires. With ELR on, min.insync.replicas is
-// set for the cluster and not for single brokers, because the controller and all leaders must use the same value
-// (KIP-966).
-func (e *Env) updateRecords(img *fsm.Image, update *controllerv1.FeatureUpdate) []*metadatav1.Record {
-	name, level := update.GetName(), update.GetLevel()
-	if level == img.FinalizedLevel(name) {
-		return nil
-	}
-	records := []*metadatav1.Record{{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: name, Level: level}}}}
-	if name != fsm.FeatureELR {
-		return records
-	}
-	if level == 0 {
-		return append(records, clearELRRecord(fsm.BrokerResource("")))
-	}
-	return append(records, e.minISRRecords(img)...)
-}
-
-// beginELR returns the records that turn ELR on in a new cluster, as Kafka does since 4.1. It returns nil if the
-// cluster was restored, or has a broker, a topic, ELR or its own min.insync.replicas.
-//
-// This happens at the first registration and not at init. The cluster-wide min.insync.replicas overrides the brokers'
-// files, and only a broker knows the value in its file. The higher of that value and the controller's is used.
-func (e *Env) beginELR(img *fsm.Image, req *controllerv1.RegisterRequest) []*metadatav1.Record {
-	const key = topicconfig.MinInSyncReplicas
-	cluster := fsm.BrokerResource("")
-	for range img.Brokers() {
-		return nil
-	}
-	for range img.Topics() {
-		return nil
-	}
-	if img.FeatureLevel(fsm.FeatureELR) > 0 {
-		return nil
-	}
-	_, configured := img.ConfigValue(cluster, key)
-	own, err := fsm.FeaturesFromProto(req.GetFeatures())
-	if configured || len(img.Lineage().Ancestors) > 0 || req.GetMinInsyncReplicas() < 1 || err != nil || !supports(own, fsm.FeatureELR, 1) || len(e.unsupported(img, fsm.FeatureELR, 1, nil)) > 0 {
-		return nil
-	}
-	minISR := max(req.GetMinInsyncReplicas(), e.Defaults.Topics.MinInSyncReplicas())
-	return []*metadatav1.Record{
-		{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureELR, Level: 1}}},
-		configRecord(cluster, key, fmt.Sprint(minISR), true),
-	}
-}
-
-func (e *Env) minISRRecords(img *fsm.Image) []*metadatav1.Record {
-	const key = topicconfig.MinInSyncReplicas
-	var records []*metadatav1.Record
-	if _, ok := img.ConfigValue(fsm.BrokerResource(""), key); !ok {
-		v, _ := topicconfig.Effective(img, e.Defaults.Topics, "", key) // the empty topic name selects the default
-		records = append(records, configRecord(fsm.BrokerResource(""), key, v.Value, true))
-	}
-	for b := range img.Brokers() {
-		resource := fsm.BrokerResource(fmt.Sprint(b.ID))
-		if _, ok := img.ConfigValue(resource, key); ok {
-			records = append(records, configRecord(resource, key, "", false))
-		}
-	}
-	return records
 }

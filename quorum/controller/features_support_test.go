@@ -24,7 +24,7 @@ func TestWhoMustSupportAnUpgrade(t *testing.T) {
 	check := func(voters []Voter, without []int32, want string) {
 		t.Helper()
 		w.env.Voters = voters
-		if got := w.env.obstacles(w.img, fsm.FeatureELR, 1, without); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := w.env.obstacles(w.img, FeatureName, fsm.NewestLevel, without); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("voters %v without %v: got %q, want %q", voters, without, got, want)
 		}
 	}

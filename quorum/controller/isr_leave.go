@@ -102,7 +102,6 @@ type departure struct {
 // would get a change that was computed with the config of another.
 type topicRules struct {
 	election election
-	elr      bool
 	minISR   int
 	internal bool
 }
@@ -114,7 +113,7 @@ func (d *departure) enter(topic fsm.UUID) {
 	d.topic, _ = d.img.Topic(topic)
 	d.topicID = topic.Bytes()
 	eligible := d.env.eligibility(d.img, topic)
-	rules := topicRules{election: d.env.automatic(d.img, topic), elr: eligible.elr, minISR: eligible.minISR, internal: fsm.IsInternalTopic(d.topic.Name())}
+	rules := topicRules{election: d.env.automatic(d.img, topic), minISR: eligible.minISR, internal: fsm.IsInternalTopic(d.topic.Name())}
 	if d.alike = d.decided[rules]; d.alike == nil {
 		d.alike = map[fsm.PartitionState]*metadatav1.PartitionChange{}
 		d.decided[rules] = d.alike

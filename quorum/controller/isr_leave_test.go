@@ -35,7 +35,6 @@ func TestADepartureDecidesForEachPartitionAsIfAlone(t *testing.T) {
 			"reassign":  h.reassign,
 			"min isr":   h.minISR,
 			"unclean":   h.unclean,
-			"feature":   h.feature,
 		})
 	})
 }

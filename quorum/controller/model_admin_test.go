@@ -44,7 +44,6 @@ func TestMovesAndElectionsKeepWhatIsAcknowledged(t *testing.T) {
 			"come 2":    h.comeBack,
 			"elect":     h.elect,
 			"min isr":   h.minISR,
-			"feature":   h.feature,
 			"grow":      h.grow,
 		})
 	})
@@ -182,8 +181,7 @@ func (h *moves) die(t *rapid.T) {
 	commit(h.world, ExpireSessions(h.img, h.env), nil)
 }
 
-// comeBack restarts a broker, cleanly or with the end of its logs lost. With ELR off, the controller trusts the last
-// ISR member, so that member loses nothing here.
+// comeBack restarts a broker, cleanly or with the end of its logs lost.
 func (h *moves) comeBack(t *rapid.T) {
 	id := rapid.Int32Range(1, 5).Draw(t, "broker")
 	b, ok := h.img.Broker(id)
@@ -193,11 +191,8 @@ func (h *moves) comeBack(t *rapid.T) {
 	req := h.registration(id)
 	if rapid.Bool().Draw(t, "clean") {
 		req.PreviousBrokerEpoch = b.Epoch
-	} else if h.img.FeatureLevel(fsm.FeatureELR) > 0 {
+	} else {
 		for _, l := range h.logs {
-			if slices.Equal(l.was.ISR, []int32{id}) {
-				continue // from a time when ELR was off
-			}
 			l.end[id] = max(0, l.end[id]-rapid.IntRange(0, 4).Draw(t, "lost"))
 		}
 	}
@@ -225,15 +220,6 @@ func (h *moves) configure(name, key, value string) {
 		Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value),
 	}}}}}
 	commit(h.world, mutate(h.world, AlterConfigs, req), nil)
-}
-
-func (h *moves) feature(t *rapid.T) {
-	up := rapid.Bool().Draw(t, "up")
-	update := &controllerv1.FeatureUpdate{Name: fsm.FeatureELR, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE}
-	if up {
-		update.Level, update.Type = 1, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE
-	}
-	commit(h.world, mutate(h.world, UpdateFeatures, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{update}}), nil)
 }
 
 func (h *moves) grow(t *rapid.T) {

@@ -51,17 +51,22 @@ type model struct {
 	parts   map[string]*modelPart
 	// logEnds are the log end offsets by broker, set while the controller has current reports.
 	logEnds map[int32]int64
+	// lost is the broker that loses records in this step, or 0. wiped is true if it loses all.
+	lost  int32
+	wiped bool
 }
 
 type modelBroker struct{ up, stopping bool }
 
 type modelPart struct {
 	replicas, isr []int32
-	leader        int32
-	leaderEpoch   int32
-	partEpoch     int32
-	recovering    bool
-	unclean       bool
+	// elr and lastKnown are empty while the ISR is not, because min.insync.replicas is 1.
+	elr, lastKnown []int32
+	leader         int32
+	leaderEpoch    int32
+	partEpoch      int32
+	recovering     bool
+	unclean        bool
 }
 
 func (m *model) mayLead(id int32) bool {
@@ -71,9 +76,11 @@ func (m *model) mayLead(id int32) bool {
 
 // elect sets a new ISR and chooses the leader.
 func (p *modelPart) elect(m *model, isr []int32, unclean bool) {
-	before := fmt.Sprint(p.isr, p.leader, p.recovering)
+	before := p.String()
 	beforeLeader := p.leader
-	oldISR := p.isr
+	if len(isr) == 0 {
+		p.emptyISR(m)
+	}
 	p.leader = -1
 	switch {
 	case slices.Contains(isr, beforeLeader) && m.mayLead(beforeLeader):
@@ -85,33 +92,53 @@ func (p *modelPart) elect(m *model, isr []int32, unclean bool) {
 			}
 		}
 	}
-	if p.leader == -1 && unclean {
+	if i := slices.IndexFunc(p.elr, m.mayLead); i >= 0 {
+		p.leader, isr = p.elr[i], []int32{p.elr[i]}
+	}
+	if p.leader == -1 && (unclean || len(p.replicas) == 1) {
 		live := slices.DeleteFunc(slices.Clone(p.replicas), func(r int32) bool { return !m.mayLead(r) })
 		if len(live) == 1 || len(live) > 1 && m.logEnds != nil {
 			r := slices.MaxFunc(live, func(a, b int32) int { return int(m.logEnds[a] - m.logEnds[b]) })
 			p.leader, isr, p.recovering = r, []int32{r}, true
 		}
 	}
-	if len(isr) == 0 { // one stays: the leader, or the first replica that was a member
-		isr = oldISR
-		for i := len(p.replicas) - 1; i >= 0; i-- {
-			if slices.Contains(oldISR, p.replicas[i]) {
-				isr = []int32{p.replicas[i]}
-			}
-		}
-		if slices.Contains(oldISR, beforeLeader) {
-			isr = []int32{beforeLeader}
-		}
+	if p.leader != -1 {
+		p.elr, p.lastKnown = nil, nil
 	}
 	p.isr = isr
 	p.bump(before, beforeLeader)
+}
+
+func (p *modelPart) String() string {
+	return fmt.Sprint(p.isr, p.elr, p.lastKnown, p.leader, p.recovering)
+}
+
+// emptyISR makes the last members eligible, except one that has lost records.
+func (p *modelPart) emptyISR(m *model) {
+	if len(p.isr) > 0 {
+		p.elr, p.lastKnown = without(p.replicas, without(p.replicas, p.isr...)...), []int32{p.leader}
+	}
+	counted := contains(p.elr, m.lost)
+	p.elr = without(p.elr, m.lost)
+	if others := without(p.lastKnown, m.lost); m.wiped && len(others)+len(p.elr) > 0 {
+		p.lastKnown = others
+	} else if counted && !contains(p.lastKnown, m.lost) {
+		p.lastKnown = append(p.lastKnown, m.lost)
+	}
+}
+
+// lose is like leave, for a broker that may have lost records.
+func (m *model) lose(id int32, wiped bool) {
+	m.lost, m.wiped = id, wiped
+	m.leave(id)
+	m.lost, m.wiped = 0, false
 }
 
 func (p *modelPart) bump(before string, beforeLeader int32) {
 	if p.leader != beforeLeader {
 		p.leaderEpoch++
 	}
-	if fmt.Sprint(p.isr, p.leader, p.recovering) != before {
+	if p.String() != before {
 		p.partEpoch++
 	}
 }
@@ -120,7 +147,7 @@ func (p *modelPart) bump(before string, beforeLeader int32) {
 func (m *model) leave(gone ...int32) {
 	for _, p := range m.parts {
 		var isr []int32
-		touched := false
+		touched := contains(p.elr, m.lost) || contains(p.lastKnown, m.lost)
 		for _, id := range p.isr {
 			if slices.Contains(gone, id) {
 				touched = true
@@ -163,8 +190,9 @@ func (h *history) register(t *rapid.T) {
 	h.incarnations[id]-- // the decision above was not applied, so nothing may have changed
 	h.compare(t)
 	commit(h.world, RegisterBroker(h.img, h.env, h.registration(id)), nil)
+	isNew := h.model.brokers[id] == nil
 	h.model.brokers[id] = &modelBroker{}
-	h.model.leave(id)
+	h.model.lose(id, isNew)
 }
 
 func (h *history) must(r *Refusal) {
@@ -214,7 +242,6 @@ func (h *history) ready(t *rapid.T) {
 func (h *history) modelMayStop(id int32) {
 	b, _ := h.img.Broker(id)
 	if !b.Fenced {
-		h.model.leave(id) // every heartbeat repeats the handover, and an unclean election may now have only one candidate
 		return
 	}
 	for name, p := range h.model.parts {
@@ -312,7 +339,7 @@ func (h *history) forget(t *rapid.T) {
 	}
 	commit(h.world, d, nil)
 	delete(h.model.brokers, b.ID)
-	h.model.leave(b.ID)
+	h.model.lose(b.ID, true)
 }
 
 func (h *history) createTopic(t *rapid.T) {
@@ -386,7 +413,7 @@ func (h *history) alter(t *rapid.T) {
 	if !legal {
 		return
 	}
-	before := fmt.Sprint(p.isr, p.leader, p.recovering)
+	before := p.String()
 	p.isr, p.recovering = isr, false
 	p.bump(before, p.leader)
 }
@@ -409,7 +436,7 @@ func (h *history) elect(t *rapid.T) {
 	case kind == controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN && p.leader == -1:
 		p.elect(&h.model, p.isr, true)
 	case kind == controllerv1.ElectionType_ELECTION_TYPE_PREFERRED && slices.Contains(p.isr, first) && h.model.mayLead(first):
-		before, leader := fmt.Sprint(p.isr, p.leader, p.recovering), p.leader
+		before, leader := p.String(), p.leader
 		p.leader = first
 		p.bump(before, leader)
 	}
@@ -436,11 +463,11 @@ func (h *history) reportLogs(t *rapid.T, name string) {
 func (h *history) compare(t *rapid.T) {
 	var want, got []string
 	for name, p := range h.model.parts {
-		want = append(want, fmt.Sprint(name, p.replicas, p.isr, p.leader, p.leaderEpoch, p.partEpoch, p.recovering))
+		want = append(want, fmt.Sprint(name, p.replicas, p.isr, p.elr, p.lastKnown, p.leader, p.leaderEpoch, p.partEpoch, p.recovering))
 	}
 	for topic := range h.img.Topics() {
 		p, _ := topic.Partition(0)
-		got = append(got, fmt.Sprint(topic.Name(), p.Replicas, p.ISR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Recovering))
+		got = append(got, fmt.Sprint(topic.Name(), p.Replicas, p.ISR, p.ELR, p.LastKnownELR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Recovering))
 	}
 	for id, m := range h.model.brokers {
 		want = append(want, fmt.Sprint("broker ", id, m.up, m.stopping))

@@ -32,7 +32,7 @@ const (
 type change struct {
 	id  fsm.PartitionID
 	was fsm.Partition
-	// isr is the target ISR. If it is empty and ELR is off, the last member stays.
+	// isr is the target ISR.
 	isr []int32
 	// replicas, adding and removing are the targets of a reassignment.
 	replicas, adding, removing []int32
@@ -134,9 +134,6 @@ func (c *change) decide() fsm.Partition {
 	case uncleanly:
 		now.ISR, now.Recovering, now.ELR, now.LastKnownELR = []int32{leader}, true, nil, nil
 	case fromISR, notElected:
-	}
-	if len(now.ISR) == 0 && !c.was.AwaitingInventory && !c.elr {
-		c.keepLastMember(&now)
 	}
 	if now.Leader != noLeader {
 		now.LastKnownELR = nil // only needed while there is no leader

@@ -88,9 +88,8 @@ func TestPartitionsThatAwaitInventoryAreNotElectedIn(t *testing.T) {
 	}
 }
 
-// With ELR off, the ISR must never become empty (I7, I8). If all members leave, the leader stays. If there is no
-// leader, the first member in replica order stays.
-func TestOneMemberStaysWhenAWholeISRGoes(t *testing.T) {
+// If all members leave, the last known ELR starts with the leader, or else with the first member in replica order (I8).
+func TestAllMembersBecomeEligibleWhenAWholeISRGoes(t *testing.T) {
 	for _, row := range []struct {
 		was  fsm.Partition
 		want []int32
@@ -100,10 +99,10 @@ func TestOneMemberStaysWhenAWholeISRGoes(t *testing.T) {
 		{fsm.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{3}, Leader: 3}, []int32{3}},
 	} {
 		c := newChange(fooZero, row.was, allBut(1, 2, 3))
-		c.isr = nil
+		c.isr, c.minISR = nil, 1
 		now := c.after()
-		if !slices.Equal(now.ISR, row.want) || now.Leader != noLeader {
-			t.Errorf("%+v becomes ISR %v, leader %d; want ISR %v and no leader", row.was, now.ISR, now.Leader, row.want)
+		if len(now.ISR) > 0 || len(now.ELR) != len(row.was.ISR) || !slices.Equal(now.LastKnownELR, row.want) || now.Leader != noLeader {
+			t.Errorf("%+v becomes %+v; want its ISR as the ELR, the last known ELR %v and no leader", row.was, now, row.want)
 		}
 	}
 }

@@ -11,10 +11,6 @@ import "slices"
 // The remaining ISR must also have min.insync.replicas members. For example, [1 2 3] -> [1 2 4] with ISR [3 4] waits
 // for broker 1 or 2. Otherwise a power failure of broker 4 alone would lose acknowledged records.
 //
-// A move never completes while an unclean election is due. With ELR off, the last ISR member stays in the ISR when it
-// fails. If [1 2] -> [2 3] completed with ISR [3] and broker 3 down, it would drop replica 1, which may have the
-// longest log.
-//
 // A partition that awaits inventories has an empty ISR, so it never completes here. rejoin relies on that to keep its
 // extra replicas until the election.
 func (c *change) maybeCompleteReassignment() {
@@ -25,9 +21,6 @@ func (c *change) maybeCompleteReassignment() {
 	required := c.adding
 	if len(c.adding) < len(c.removing) {
 		required = replicas
-	}
-	if c.election == electUnclean && !slices.ContainsFunc(isr, c.mayLead) {
-		return
 	}
 	if len(isr) < min(c.minISR, len(replicas)) {
 		return

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -93,7 +94,7 @@ func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*me
 		silent := e.silentWith(img, was)
 		records = slices.Collect(e.leave(img, append(idsOf(silent), req.GetBrokerId()), lostBy(was, known, req)))
 		records = append(records, fencings(silent)...)
-		records = append(records, e.beginELR(img, req)...)
+		records = append(records, e.clusterMinISR(img, req)...)
 		rec.BrokerEpoch, rec.Fenced = img.NextOffset()+int64(len(records)), true
 		why = registrationReason(was, known, silent, req)
 		if _, ok := img.Controller(req.GetBrokerId()); ok {
@@ -101,6 +102,20 @@ func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*me
 		}
 	}
 	return append(records, &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: rec}}), why
+}
+
+// clusterMinISR returns the record that gives the cluster a min.insync.replicas, if it has none. An ELR is valid only if
+// the controller and all leaders use the same value (KIP-966).
+//
+// This happens at the first registration and not at init. The cluster's value overrides the brokers' files, and the
+// controller's file often lacks it. The higher of the broker's value and the controller's is used.
+func (e *Env) clusterMinISR(img *fsm.Image, req *controllerv1.RegisterRequest) []*metadatav1.Record {
+	cluster := fsm.BrokerResource("")
+	if _, ok := img.ConfigValue(cluster, topicconfig.MinInSyncReplicas); ok || req.GetMinInsyncReplicas() < 1 {
+		return nil
+	}
+	minISR := max(req.GetMinInsyncReplicas(), e.Defaults.Topics.MinInSyncReplicas())
+	return []*metadatav1.Record{configRecord(cluster, topicconfig.MinInSyncReplicas, fmt.Sprint(minISR), true)}
 }
 
 // silentWith returns the brokers that probably died together with a restarting broker. They are fenced in the same

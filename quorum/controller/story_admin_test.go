@@ -233,7 +233,7 @@ func (w *world) cmdQuota(d *datadriven.TestData) string {
 	})
 }
 
-// cmdFeature updates features: "feature up eligible.leader.replicas.version=1", "feature down ...=0", "feature what ...".
+// cmdFeature updates features: "feature up group.version=1", "feature down ...=0", "feature what ...".
 func (w *world) cmdFeature(d *datadriven.TestData) string {
 	kinds := map[string]controllerv1.FeatureUpdateType{
 		"up": controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE, "down": controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE,

@@ -313,5 +313,5 @@ func (w *world) cmdRegisterController(d *datadriven.TestData) string {
 // supported returns the features of a registration. It does not use fsm.Supported, because ids and placements depend on
 // the image's digest, and each new level would change every story.
 func (w *world) supported() []*metadatav1.Feature {
-	return fsm.FeaturesProto([]fsm.Feature{{Name: fsm.FeatureELR, Max: 1}, {Name: FeatureName, Min: fsm.Level1, Max: w.img.Level()}})
+	return fsm.FeaturesProto([]fsm.Feature{{Name: FeatureName, Min: fsm.Level1, Max: w.img.Level()}})
 }

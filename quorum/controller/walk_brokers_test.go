@@ -92,11 +92,6 @@ func newBrokerWalk(t tester, pick func(n int) int, met map[string]int) *brokerWa
 		w.register(id, true)
 		w.beat(id, func(*controllerv1.SessionRequest) {})
 	}
-	if pick(3) == 0 {
-		commit(w.world, UpdateFeatures(w.img, w.env, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{
-			{Name: fsm.FeatureELR, Level: 1, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE},
-		}}), nil)
-	}
 	w.create()
 	w.create()
 	w.before = w.img
@@ -362,7 +357,7 @@ func (w *brokerWalk) partitionViolation(id fsm.PartitionID, p *fsm.Partition) st
 			}
 		}
 	}
-	was, existed := w.before.Partition(id)
+	was, _ := w.before.Partition(id)
 	for _, eligible := range p.ELR {
 		if was.DirectoryOf(eligible) == fsm.LostDirectory {
 			continue // its log was there and could not be opened; now it can
@@ -370,15 +365,6 @@ func (w *brokerWalk) partitionViolation(id fsm.PartitionID, p *fsm.Partition) st
 		if b, ok := w.before.Broker(eligible); ok && slices.Contains(was.ELR, eligible) && !b.Online(was.DirectoryOf(eligible)) && p.DirectoryOf(eligible) != was.DirectoryOf(eligible) {
 			return fmt.Sprintf("broker %d is eligible with a recreated log", eligible)
 		}
-	}
-	// The directory of the last ISR member is not forgotten while it is offline.
-	if !existed || was.Leader != noLeader || len(was.ISR) != 1 || !slices.Equal(p.ISR, was.ISR) || was.DirectoryOf(was.ISR[0]) == fsm.LostDirectory {
-		return ""
-	}
-	last := was.ISR[0]
-	b, ok := w.before.Broker(last)
-	if ok && !b.Online(was.DirectoryOf(last)) && p.DirectoryOf(last) != was.DirectoryOf(last) {
-		return fmt.Sprintf("broker %d has its last records in %s, but the metadata has another directory", last, was.DirectoryOf(last))
 	}
 	return ""
 }

@@ -43,7 +43,7 @@ var simulatedMoves = []string{
 var configEdits = []Edit{
 	unless(configFile, "if err := topicconfig.SchemaOf(resource).Validate(key, value); %s {", "err != nil", "bad values are refused"),
 	unless(configFile, "now[topicconfig.MinInSyncReplicas]; %s {", "had && !has", "the cluster keeps its min ISR while leaders depend on it"),
-	unless(configFile, "key == topicconfig.MinInSyncReplicas && %s {\n\t\t\tc.records", "c.img.FeatureLevel(fsm.FeatureELR) > 0", "changing min ISR clears the ELR"),
+	unless(configFile, "if %s {\n\t\t\tc.records", "key == topicconfig.MinInSyncReplicas", "changing min ISR clears the ELR"),
 	unless(eligibleFile, "!slices.Contains(c.isr, id) && %s {", "!c.lost.affects(id)", "a restart without a clean stop ends eligibility"),
 	unless(eligibleFile, "c.was.AwaitingInventory || %s {", "c.enough(c.isr)", "eligibility ends with a large ISR"),
 	{
@@ -51,7 +51,6 @@ var configEdits = []Edit{
 		Old:  "if ok && topicconfig.UncleanLeaderElection(img, e.Defaults.Topics, t.Name()) {",
 		New:  "if ok && (topicconfig.UncleanLeaderElection(img, e.Defaults.Topics, t.Name()) || mutated(\"unclean elections only where they are allowed\")) {",
 	},
-	either("quorum/controller/features.go", "if %s {\n\t\t\tcontinue", "!ok || len(p.ISR) > 0 || p.AwaitingInventory", "a downgrade waits for empty ISRs"),
 	{
 		File: partFile,
 		Old:  "\tp.setSettings(s)\n\tp.mu.Unlock()\n\tp.recheckHighWatermark()",
@@ -62,7 +61,7 @@ var configEdits = []Edit{
 var simulatedConfigs = []string{
 	"bad values are refused", "the cluster keeps its min ISR while leaders depend on it", "changing min ISR clears the ELR",
 	"a restart without a clean stop ends eligibility", "eligibility ends with a large ISR", "unclean elections only where they are allowed",
-	"a downgrade waits for empty ISRs", "a leader hears of new configs",
+	"a leader hears of new configs",
 }
 
 const directoryFile = "quorum/controller/directories.go"

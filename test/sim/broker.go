@@ -259,15 +259,13 @@ func (b *broker) register() {
 	b.talk.registering = true
 	req := &controllerv1.RegisterRequest{
 		ClusterId: b.s.empty.ClusterID(), BrokerId: b.id, IncarnationId: b.incarnation.Bytes(), PreviousBrokerEpoch: b.previousEpoch,
-		Directories: b.usable(),
-		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: b.name, Port: 9092}},
-		Features:    supported(),
+		Directories:       b.usable(),
+		Listeners:         []*metadatav1.Listener{{Name: "PLAINTEXT", Host: b.name, Port: 9092}},
+		Features:          supported(),
+		MinInsyncReplicas: b.static.MinInSyncReplicas(),
 	}
 	if b.s.announcesFollowerReads() {
 		req.Features = append(req.Features, &metadatav1.Feature{Name: fsm.FeatureFollowerReads, MaxLevel: 1})
-	}
-	if b.s.opt.ELR {
-		req.MinInsyncReplicas = b.static.MinInSyncReplicas()
 	}
 	if b.intactSince >= 0 {
 		req.IntactSinceBrokerEpoch = proto.Int64(b.intactSince)
@@ -288,7 +286,7 @@ func (b *broker) register() {
 
 // supported returns the features that every process supports.
 func supported() []*metadatav1.Feature {
-	return []*metadatav1.Feature{{Name: controller.FeatureName, MinLevel: 1, MaxLevel: 1}, {Name: fsm.FeatureELR, MinLevel: 0, MaxLevel: 1}}
+	return []*metadatav1.Feature{{Name: controller.FeatureName, MinLevel: 1, MaxLevel: 1}}
 }
 
 // heartbeat sends a heartbeat. The broker tries another node after half a session without a response.

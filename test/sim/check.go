@@ -50,8 +50,6 @@ type checker struct {
 	registered map[int32]bool
 	// active holds the brokers that are unfenced and not shutting down. stopping holds those that are shutting down.
 	active, stopping map[int32]bool
-	// unproven holds the brokers that last registered while ELR was off. The controller trusts their logs.
-	unproven map[int32]bool
 	// brokerDirs are the directories in the registrations.
 	brokerDirs map[int32][]fsm.UUID
 	// running holds the reassignments at every metadata offset so far. rerouted is set if they may have changed.
@@ -63,7 +61,7 @@ func newChecker(s *Sim, genesis *fsm.Image) *checker {
 	c := &checker{
 		s: s, head: genesis, digests: map[int64]fsm.Digest{genesis.NextOffset(): genesis.Digest()},
 		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*partitionModel{}, requests: map[fsm.UUID]*requestState{}, settings: newSettings(genesis), registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
-		active: map[int32]bool{}, stopping: map[int32]bool{}, unproven: map[int32]bool{},
+		active: map[int32]bool{}, stopping: map[int32]bool{},
 	}
 	return c
 }
@@ -226,15 +224,12 @@ func (c *checker) record(r *metadatav1.Record, b *metadatav1.Batch) {
 		}
 	case r.GetRegisterBroker() != nil:
 		c.registered[r.GetRegisterBroker().GetBrokerId()] = true
-		c.unproven[r.GetRegisterBroker().GetBrokerId()] = !c.settings.elr
 		c.registeredDirs(r.GetRegisterBroker().GetBrokerId(), uuids(r.GetRegisterBroker().GetDirectories()), false)
 	case r.GetBrokerRegistrationChange().GetDirectories() != nil:
 		ch := r.GetBrokerRegistrationChange()
 		c.registeredDirs(ch.GetBrokerId(), uuids(ch.GetDirectories().GetUuids()), true)
 	case r.GetConfig() != nil:
 		c.settings.set(r.GetConfig())
-	case r.GetFeatureLevel() != nil:
-		c.settings.elr = r.GetFeatureLevel().GetName() == fsm.FeatureELR && r.GetFeatureLevel().GetLevel() > 0
 	case r.GetClearElr() != nil:
 		c.clearELR(r.GetClearElr().GetTopicName())
 	}

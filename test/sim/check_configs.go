@@ -25,8 +25,6 @@ type configs map[fsm.ConfigResource]map[string]string
 // settings is the model of the configs, now and at every earlier metadata offset.
 type settings struct {
 	now configs
-	// elr reports whether eligible leader replicas are on.
-	elr bool
 	// past holds earlier configs, sorted by the metadata offset at which they took effect.
 	past  []configsAt
 	moved bool

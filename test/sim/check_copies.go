@@ -124,8 +124,7 @@ func (c *checker) droppedReplicas(id fsm.PartitionID, was, t *partitionModel, dr
 // elected checks that a new leader has every acknowledged record that another replica has.
 func (c *checker) elected(id fsm.PartitionID, was, t *partitionModel) {
 	unclean := c.settings.now.unclean(c.topicNames[id.Topic]) && !was.counts(t.leader)
-	unproven := !c.settings.elr || c.unproven[t.leader]
-	if !was.counts(t.leader) || unproven {
+	if !was.counts(t.leader) {
 		t.lossyEpoch = t.leaderEpoch
 	}
 	// One change can admit a replica to the ISR, complete a reassignment, and so take the leadership from a live leader.
@@ -136,7 +135,7 @@ func (c *checker) elected(id fsm.PartitionID, was, t *partitionModel) {
 	for _, r := range t.owed(func(r at) bool { return !c.holds(t.leader, id, r) }) {
 		t.acked[r] = true
 		for _, broker := range c.holders(t.replicas, id, r) {
-			if !unclean && !unproven && !c.mayBePassedOver(id, was, t.leader, broker) {
+			if !unclean && !c.mayBePassedOver(id, was, t.leader, broker) {
 				c.s.fail(24, "%s elected broker %d without the record at offset %d, which broker %d has; was %s", c.name(id), t.leader, r.offset, broker, was)
 				return
 			}

@@ -60,13 +60,13 @@ func (c *checker) hasFailed(broker int32, id fsm.UUID) bool {
 	return false
 }
 
-// served checks that a replica in an offline directory does not lead, and is in the ISR only as its last member (I7).
+// served checks that a replica in an offline directory does not lead, and is not in the ISR (I7).
 func (c *checker) served(id fsm.PartitionID, t *partitionModel, broker int32) {
 	dir := t.dirOf(broker)
 	if dir == fsm.UnassignedDirectory || slices.Contains(c.brokerDirs[broker], dir) {
 		return
 	}
-	if t.leader == broker || slices.Contains(t.isr, broker) && (len(t.isr) > 1 || t.leader >= 0) {
+	if t.leader == broker || slices.Contains(t.isr, broker) {
 		c.s.fail(7, "%s relies on broker %d, whose replica is in directory %s, which is gone: %s", c.name(id), broker, dir, t)
 	}
 }

@@ -90,8 +90,8 @@ func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.Pa
 // is allowed if the topic config enables it, or if no replica is known to have all records (KIP-966). With
 // flush.messages=1 the second case must lose nothing (I24).
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
-	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(t.replicas, []int32{t.leader})
-	longest := c.settings.elr && len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)
+	lastKnown := len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(t.replicas, []int32{t.leader})
+	longest := len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)
 	if !lastKnown && !longest && !c.settings.now.unclean(c.topicNames[id.Topic]) {
 		c.s.fail(17, "%s: broker %d was elected uncleanly, which is not allowed: %s", c.name(id), t.leader, was)
 	}

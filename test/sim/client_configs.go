@@ -13,18 +13,12 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
-	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// newTuner returns an operator that changes topic, broker and cluster configs. It also turns eligible leader replicas
-// on and off.
+// newTuner returns an operator that changes topic, broker and cluster configs.
 func (s *Sim) newTuner(p proc) *operator {
 	o := &operator{proc: p, s: s, think: s.opt.Configs}
 	o.next = func() (modelledRequest, func(fsm.UUID) *active.Op) {
-		if s.rnd.IntN(8) == 0 {
-			level := &featureRequest{on: s.rnd.IntN(3) > 0}
-			return level, opOf(s, controller.UpdateFeatures, level.request(), o.name, "UpdateFeatures")
-		}
 		t := s.randomTuning()
 		return t, opOf(s, s.plant.alterConfigs, t.req, o.name, "AlterConfigs")
 	}
@@ -192,7 +186,7 @@ func (c *checker) tuned(r *controllerv1.AlterConfigsResource) (map[string]string
 	for _, key := range slices.Sorted(maps.Keys(now)) {
 		bad := !findKnob(r.GetType(), key).good(now[key])
 		single := r.GetType() == ofBroker && r.GetName() != clusterConfigs
-		if bad && r.GetType() == ofTopic || single && (key == keyUnclean || key == keyMinISR && c.settings.elr) {
+		if bad && r.GetType() == ofTopic || single && (key == keyUnclean || key == keyMinISR) {
 			return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 		}
 		if bad {
@@ -203,7 +197,7 @@ func (c *checker) tuned(r *controllerv1.AlterConfigsResource) (map[string]string
 		return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 	}
 	_, had := was[keyMinISR]
-	if _, has := now[keyMinISR]; had && !has && c.settings.elr && r.GetType() == ofBroker && r.GetName() == clusterConfigs {
+	if _, has := now[keyMinISR]; had && !has && r.GetType() == ofBroker && r.GetName() == clusterConfigs {
 		return was, controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 	}
 	return now, controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
@@ -278,56 +272,4 @@ func changedList(list, member string, add bool) string {
 		return ""
 	}
 	return list
-}
-
-// featureRequest is a request to turn eligible leader replicas on or off.
-type featureRequest struct{ on bool }
-
-func (l *featureRequest) String() string { return fmt.Sprintf("eligible leader replicas on: %v", l.on) }
-
-func (l *featureRequest) request() *controllerv1.UpdateFeaturesRequest {
-	up := &controllerv1.FeatureUpdate{Name: fsm.FeatureELR, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE}
-	if l.on {
-		up.Level, up.Type = 1, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE
-	}
-	return &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{up}}
-}
-
-// expect refuses to turn the feature off while an ISR is empty: only the ELR then shows which replicas have the
-// records.
-func (l *featureRequest) expect(c *checker) (answer string, writes bool) {
-	if !l.on {
-		for _, t := range c.parts {
-			if len(t.isr) == 0 {
-				return word(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION) + " ", false
-			}
-		}
-	}
-	return word(controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED) + " ", l.on != c.settings.elr
-}
-
-func (l *featureRequest) answered(out active.Outcome) string {
-	resp, _ := out.Reply.(*controllerv1.UpdateFeaturesResponse)
-	return codes(resp.GetFeatures())
-}
-
-// plan checks that no broker has its own min.insync.replicas while the feature is on.
-func (l *featureRequest) plan(c *checker) func() string {
-	return func() string {
-		if c.settings.elr != l.on {
-			return fmt.Sprintf("the feature is on: %v", c.settings.elr)
-		}
-		if !l.on {
-			return ""
-		}
-		if _, ok := c.settings.now[fsm.BrokerResource(clusterConfigs)][keyMinISR]; !ok {
-			return "the cluster has no min.insync.replicas"
-		}
-		for id := range c.registered {
-			if v, ok := c.settings.now[fsm.BrokerResource(strconv.Itoa(int(id)))][keyMinISR]; ok {
-				return fmt.Sprintf("broker %d has min.insync.replicas %s of its own", id, v)
-			}
-		}
-		return ""
-	}
 }

@@ -26,7 +26,7 @@ func (s *Sim) setMinISR(topic, value string) {
 	askController(s, opOf(s, controller.AlterConfigs, req, "test", "AlterConfigs"))
 }
 
-// With eligible leader replicas on, min.insync.replicas grows from 1 to 2. Then the ISR shrinks to a leader that has
+// First min.insync.replicas grows from 1 to 2. Then the ISR shrinks to a leader that has
 // not seen the change. The removed replicas are eligible to lead, so the leader must not acknowledge records without
 // them (I17).
 func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
@@ -34,7 +34,6 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	o.Brokers, o.FaultMean, o.Lossy, o.Moves, o.Configs, o.DataTopics = 3, 0, 0, 0, 0, 1
 	s := New(o)
 	s.runFor(10 * time.Second)
-	askController(s, opOf(s, controller.UpdateFeatures, (&featureRequest{on: true}).request(), "test", "UpdateFeatures"))
 	s.setMinISR("data1", "1")
 	s.runFor(2 * time.Second)
 	ids := sortedKeys(s.check.parts)

@@ -5,7 +5,7 @@ import "testing"
 // outages returns options with many power failures, DeleteRecords and reassignments.
 func outages(seed uint64, durable bool) Options {
 	o := DefaultOptions(seed).withOutages()
-	o.Durable, o.ELR, o.Configs, o.Directories = durable, true, 0, 1
+	o.Durable, o.Configs, o.Directories = durable, 0, 1
 	o.Moves, o.Deletes = o.FaultMean, 5*o.FaultMean
 	return o
 }
@@ -47,7 +47,7 @@ func TestTheCheckerFindsALostCopy(t *testing.T) {
 		t.Run(string(plant), func(t *testing.T) {
 			for seed := range uint64(300) {
 				o := outages(seed+1, plant == SkipFlush)
-				o.Plant, o.ELR = plant, plant != DropTails // without ELR, a last copy is cut off more often
+				o.Plant = plant
 				if v := New(o).Run(); v != nil {
 					if t.Logf("seed %d: %s", o.Seed, v); v.Invariant != 24 {
 						t.Error("want a violation of I24")

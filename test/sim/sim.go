@@ -46,8 +46,6 @@ type Options struct {
 	// Unclean allows unclean elections in topics with producers. After one, the partition is not checked for lost
 	// records.
 	Unclean bool
-	// ELR enables eligible leader replicas from the start, as in a new cluster.
-	ELR bool
 	// Durable sets log.flush.interval.messages=1 on all brokers.
 	Durable bool
 	// Directories is how many log directories a broker has.
@@ -100,7 +98,6 @@ func DefaultOptions(seed uint64) Options {
 		o.Configs, o.Unclean = time.Duration(1+rnd.IntN(4))*time.Second, rnd.IntN(8) == 0
 	}
 	o.Directories = 1 + rnd.IntN(3)
-	o.ELR = rnd.IntN(4) > 0
 	if rnd.IntN(2) == 0 {
 		o.Deletes = time.Duration(2+rnd.IntN(10)) * time.Second
 	}
@@ -335,11 +332,11 @@ func (s *Sim) recover() {
 		}
 	}
 	s.runFor(30 * time.Second) // all requests have finished or timed out by then
+	if s.violation == nil && s.txns != nil {
+		s.txns.audit() // first, because a group that never settles also keeps its log growing
+	}
 	if s.violation == nil {
 		s.audit()
-	}
-	if s.violation == nil && s.txns != nil {
-		s.txns.audit()
 	}
 	if s.violation == nil {
 		s.checkLinearizable()

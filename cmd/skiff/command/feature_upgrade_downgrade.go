@@ -18,7 +18,7 @@ func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpda
 	var without []int32
 	cmd := &cobra.Command{
 		Use: verb + " NAME=LEVEL...", Short: short, Args: atLeastOneArg,
-		Example: "  skiff feature " + verb + " eligible.leader.replicas.version=" + map[string]string{"upgrade": "1", "downgrade": "0"}[verb] + " --dry-run",
+		Example: "  skiff feature " + verb + " skiff.version=3 --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var updates []*controllerv1.FeatureUpdate
 			for _, arg := range args {

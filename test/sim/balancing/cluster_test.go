@@ -93,7 +93,7 @@ func newCluster(s *start, seed uint64) (*cluster, error) {
 }
 
 func features() []*metadatav1.Feature {
-	return fsm.FeaturesProto([]fsm.Feature{{Name: fsm.FeatureELR, Max: 1}, {Name: fsm.FeatureVersion, Min: fsm.Level1, Max: fsm.NewestLevel}})
+	return fsm.FeaturesProto([]fsm.Feature{{Name: fsm.FeatureVersion, Min: fsm.Level1, Max: fsm.NewestLevel}})
 }
 
 // elect starts a new active controller, which has only the image.
