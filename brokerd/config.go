@@ -70,7 +70,7 @@ type Config struct {
 	// FollowerReads lets consumers read from a follower in their rack (KIP-392). It needs a rack.
 	FollowerReads bool
 
-	// HeartbeatInterval defaults to a sixth of the session timeout.
+	// HeartbeatInterval defaults to a sixth of the session timeout, and is at most a quarter of it.
 	HeartbeatInterval time.Duration
 	// RegistrationTimeout is how long to wait for another process to release the broker id. The default is 20 s.
 	RegistrationTimeout time.Duration
@@ -125,7 +125,7 @@ type Config struct {
 }
 
 const (
-	// DefaultRegistrationTimeout is just over two session timeouts. A dead process with our broker id is fenced by then,
+	// DefaultRegistrationTimeout is just over twice the 9 s after which a dead process loses its broker id,
 	// and waiting longer for a live one would not help.
 	DefaultRegistrationTimeout = 20 * time.Second
 	// defaultControlledShutdownTimeout is the longest wait for leaderships to be handed over.

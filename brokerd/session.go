@@ -31,6 +31,8 @@ const (
 	defaultSessionTimeout = 9 * time.Second
 	// heartbeatsPerSession is the number of heartbeats per session timeout, so that several can be lost.
 	heartbeatsPerSession = 6
+	// heartbeatsPerSessionMin limits a configured interval. A broker counts as silent after half a session.
+	heartbeatsPerSessionMin = 4
 	// goodbyeTimeout bounds the wait for the response to the final heartbeat.
 	goodbyeTimeout = time.Second
 )
@@ -75,7 +77,7 @@ type session struct {
 	mu sync.Mutex
 	// mu guards the following.
 	life lifecycle.Life
-	// granted is the session timeout of the registration.
+	// granted is the session timeout in use. Each heartbeat reports it, and each response replaces it.
 	granted time.Duration
 	// heardBy is the controller epoch in the last heartbeat response, or 0.
 	heardBy int64
@@ -145,7 +147,7 @@ func (s *session) interval() time.Duration {
 	case s.life.Eager():
 		return lifecycle.EagerInterval
 	case s.fixedInterval > 0:
-		return min(s.fixedInterval, s.granted/2)
+		return min(s.fixedInterval, s.granted/heartbeatsPerSessionMin)
 	default:
 		return s.granted / heartbeatsPerSession
 	}
@@ -248,12 +250,8 @@ func (s *session) classifyError(err error, deadline time.Time) (final error, ret
 }
 
 func (s *session) applyRegistration(resp *controllerv1.RegisterResponse) {
-	s.mu.Lock()
-	if granted := time.Duration(resp.GetSessionTimeoutMs()) * time.Millisecond; granted > 0 {
-		s.granted = granted
-	}
-	s.mu.Unlock()
-	s.logger.Info("registered", "broker_epoch", resp.GetBrokerEpoch(), "session_timeout", time.Duration(resp.GetSessionTimeoutMs())*time.Millisecond)
+	s.setTimeout(time.Duration(resp.GetSessionTimeoutMs()) * time.Millisecond)
+	s.logger.Info("registered", "broker_epoch", resp.GetBrokerEpoch(), "session_timeout", s.timeout())
 	s.registered(resp.GetBrokerEpoch())
 	s.update(func(l lifecycle.Life) lifecycle.Life { return l.Registered(resp.GetBrokerEpoch()) })
 }
@@ -263,11 +261,17 @@ func (s *session) applyRegistration(resp *controllerv1.RegisterResponse) {
 func (s *session) runStream(ctx context.Context) (worked bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	began := time.Now()
 	stream, err := s.controller.OpenSession(ctx)
 	if err != nil {
 		return false, fmt.Errorf("open a session: %w", err)
 	}
 	defer func() { _ = stream.Close() }() // the stream is discarded either way
+	// After a long outage of the quorum, brokers retry slowly and arrive seconds apart. The new controller applies the
+	// longest reported timeout to those that are still missing.
+	if timeout := s.timeout(); time.Since(began) > timeout {
+		s.setTimeout(max(timeout, defaultSessionTimeout))
+	}
 	answers := make(chan *controllerv1.SessionResponse)
 	broken := make(chan error, 1)
 	go func() { broken <- receive(ctx, stream, answers) }()
@@ -377,7 +381,7 @@ func (d *heartbeatStream) send() error {
 	says := l.NextHeartbeat()
 	offline, cordoned := d.s.outages()
 	err := d.stream.Send(&controllerv1.SessionRequest{
-		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(),
+		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(), SessionTimeoutMs: d.s.timeout().Milliseconds(),
 		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: d.sequence,
 		OfflineDirectories: offline, CordonedDirectories: cordoned, ClockAheadMs: d.clockAheadMs,
 	})
@@ -392,6 +396,15 @@ func (s *session) timeout() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.granted
+}
+
+// setTimeout changes the session timeout, unless the value is 0.
+func (s *session) setTimeout(timeout time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if timeout > 0 {
+		s.granted = timeout
+	}
 }
 
 // handleResponse applies a heartbeat response and reports whether the stream should be closed.
@@ -413,6 +426,8 @@ func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (ov
 		return true, fmt.Errorf("heartbeat rejected with %s: %s", e.GetCode(), e.GetMessage())
 	}
 	if d.timed != 0 && resp.GetSequence() >= d.timed {
+		// The timeout changes together with the lease, so no heartbeat reports less than the lease has left.
+		d.s.setTimeout(time.Duration(resp.GetSessionTimeoutMs()) * time.Millisecond)
 		d.s.renewed(replica.Heartbeat{Sent: d.timedAt, SessionTimeout: d.s.timeout(), Fenced: resp.GetIsFenced(), MetadataOffset: resp.GetMetadataOffset()})
 		d.timed = 0
 	}

@@ -128,6 +128,27 @@ func TestHeartbeatsComeSixTimesASession(t *testing.T) {
 	})
 }
 
+func TestHeartbeatsFollowTheTimeoutInTheResponse(t *testing.T) {
+	for opening, first := range map[time.Duration]int64{0: 6000, time.Minute: 9000} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &fakeController{opening: func() { time.Sleep(opening) }, answer: func(int64, *controllerv1.SessionRequest) *controllerv1.SessionResponse {
+				return &controllerv1.SessionResponse{IsCaughtUp: true, SessionTimeoutMs: 600}
+			}}
+			err := converse(t, d, func(*session) { time.Sleep(opening + 6*time.Second) })
+			if n := len(d.heard); err != nil || n < 58 {
+				t.Fatalf("%d heartbeats in ten sessions, %v", n, err)
+			}
+			var reported []int64
+			for len(d.heard) > 0 {
+				reported = append(reported, (<-d.heard).GetSessionTimeoutMs())
+			}
+			if reported[0] != first || reported[len(reported)-1] != 600 {
+				t.Errorf("after %s without a controller, the heartbeats report %v; want %d, and then 600", opening, reported, first)
+			}
+		})
+	}
+}
+
 func TestAStaleRegistrationIsRenewedOnANewStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &fakeController{answer: func(_ int64, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {

@@ -42,7 +42,7 @@ const (
 	DefaultSnapshotBytes    = 64 << 20
 	DefaultSnapshotInterval = time.Hour
 	DefaultTrailingBytes    = 256 << 20
-	DefaultSessionTimeout   = 9 * time.Second
+	DefaultSessionTimeout   = controller.DefaultSessionTimeout
 )
 
 // Endpoint is the address that a node advertises.

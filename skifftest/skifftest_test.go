@@ -107,7 +107,7 @@ func TestFaultsMoveTheLeader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := skifftest.Start(t, append(fault.options, skifftest.Brokers(3), skifftest.Config("broker.session.timeout.ms", "2000"))...)
+			c := skifftest.Start(t, append(fault.options, skifftest.Brokers(3))...)
 			produce(t, c.BootstrapServers(), "before")
 			old := awaitLeader(t, c.Broker(1), 0)
 			fault.inject(c.Broker(old))

@@ -292,6 +292,9 @@ func TestAConsumerLeavesAFollowerThatCannotServeIt(t *testing.T) {
 				c.write() // the client buffers this record and sends no fetch, so it misses the start of the fault
 				time.Sleep(10 * time.Millisecond)
 				fault(c)
+				if name == "isolated" {
+					time.Sleep(8 * time.Second) // it cannot learn of its fencing, and serves until the leader has been silent for this long
+				}
 				// With acks=all, the producer would retry during the fault and write the record twice.
 				c.written = append(c.written, produce(c.t, c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), "t", len(c.written), 1)...)
 				c.AwaitISR("t", 0, 1, 3)

@@ -217,3 +217,22 @@ func TestRestartedBrokerIsInSyncOnlyInItsISRs(t *testing.T) {
 		c.Await("a replica without a leader not to count", func() bool { return b.Status().OutOfSync == "" })
 	})
 }
+
+// Both intervals suit Kafka's session timeout of 9 s.
+func TestIntervalsThatAreTooLongForTheSessionAreShortened(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) { cfg.HeartbeatInterval, cfg.FetchWaitMax = 4*time.Second, 4*time.Second })
+		c.CreateTopic("t", 1, 3, nil)
+		produce(t, c.Client(), "t", 0, 3)
+		leader := c.Leader("t", 0)
+		for i := range 150 {
+			if time.Sleep(100 * time.Millisecond); i == 75 {
+				c.Quorum.Crash(c.Quorum.Nodes[0])
+			}
+			if _, code := latestOffset(t, c, leader); code != 0 {
+				t.Fatalf("request %d returns error code %d", i, code)
+			}
+		}
+	})
+}

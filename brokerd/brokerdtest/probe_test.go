@@ -13,6 +13,9 @@ import (
 // soon is the longest time until a killed broker is fenced: the probe delay plus one commit.
 const soon = 200 * time.Millisecond
 
+// A silent broker is fenced between these times. Its last heartbeat is up to a sixth of a session old.
+const sessionMin, sessionMax = controller.DefaultSessionTimeout * 5 / 6, controller.DefaultSessionTimeout * 6 / 5
+
 // fenced reports whether the broker is fenced in the quorum's metadata.
 func fenced(c *brokerdtest.Cluster, b *brokerdtest.Broker) bool {
 	r, ok := c.Image().Broker(b.ID)
@@ -62,7 +65,7 @@ func TestABrokerThatCannotBeReachedWaitsForItsSession(t *testing.T) {
 		b := c.Brokers[1]
 		c.Isolate(b)
 		c.Crash(b)
-		if took := awaitFenced(c, b); took < 7*time.Second {
+		if took := awaitFenced(c, b); took < sessionMin || took > sessionMax {
 			t.Fatalf("an unreachable broker was fenced after %s", took)
 		}
 		if n := counts(c); n.Probes[controller.ProbeTimedOut] != 1 || n.Fencings[active.FencedSessionExpired] != 1 {
@@ -78,7 +81,7 @@ func TestABlackholedBrokerWaitsForItsSession(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		b := c.Brokers[1]
 		c.Isolate(b)
-		if took := awaitFenced(c, b); took < 7*time.Second {
+		if took := awaitFenced(c, b); took < sessionMin || took > sessionMax {
 			t.Fatalf("a silent broker was fenced after %s", took)
 		}
 		c.Heal(b)

@@ -229,7 +229,7 @@ func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 		return f.cause(ctx, err)
 	}
 	f.status.begin(quorumv1.FetchStep_FETCH_STEP_REQUEST, time.Now().Add(f.m.cfg.FetchWaitMax))
-	wait := f.m.cfg.FetchWaitMax
+	wait := f.m.fetchWait()
 	if f.lane == laneCopies {
 		wait = min(wait, copyPoll) // the copy may have lost its place here meanwhile
 	}

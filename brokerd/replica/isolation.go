@@ -20,6 +20,10 @@ import (
 // wait for it.
 const isolationCheckInterval = 250 * time.Millisecond
 
+// hungWriteAfter is how long a write may take before lockUnlessHung gives up. A busy disk can need more than a session
+// timeout.
+const hungWriteAfter = 9 * time.Second
+
 // Heartbeat describes a heartbeat that the controller has responded to.
 type Heartbeat struct {
 	// Sent is when the broker sent it. The session cannot expire before Sent plus SessionTimeout.
@@ -69,6 +73,16 @@ func (m *Manager) leaseValid() bool {
 	}
 	img := m.applied.Load()
 	return time.Now().Before(l.expires) && img != nil && img.AppliedOffset() >= l.offset
+}
+
+// fetchWait returns how long this broker's fetch may wait at the leader. A fetch proves contact only at the time of the
+// previous response, so two waits must fit well into a session. Otherwise idle leaders would be isolated whenever the
+// quorum is down.
+func (m *Manager) fetchWait() time.Duration {
+	if l := m.contacts.lease.Load(); l != nil {
+		return min(m.cfg.FetchWaitMax, l.timeout/4)
+	}
+	return m.cfg.FetchWaitMax
 }
 
 // heard records that a follower still followed this broker at the given time.
@@ -146,11 +160,11 @@ func (m *Manager) Isolated(id fsm.PartitionID) bool {
 	return m.isolated(p)
 }
 
-// lockUnlessHung acquires p.mu, or returns false once a write to its directory has waited for a session timeout. A hung
-// append holds that lock, and also blocks new metadata. So p then counts as isolated. There must be a lease.
+// lockUnlessHung acquires p.mu, or returns false once a write to its directory has waited for hungWriteAfter. A hung
+// append holds that lock, and also blocks new metadata. So p then counts as isolated.
 func (m *Manager) lockUnlessHung(p *Partition) bool {
 	for !p.mu.TryLock() {
-		if p.dir.writes.Longest() > m.contacts.lease.Load().timeout {
+		if p.dir.writes.Longest() > hungWriteAfter {
 			return false
 		}
 		time.Sleep(time.Millisecond)

@@ -43,7 +43,7 @@ type Broker struct {
 	FollowerReads bool
 	// AutoCreateTopics lets Metadata requests create missing topics.
 	AutoCreateTopics bool
-	// HeartbeatInterval is the time between heartbeats to the controller.
+	// HeartbeatInterval is the time between heartbeats. With 0, it follows the controller's session timeout.
 	HeartbeatInterval time.Duration
 	// RegistrationTimeout is how long a starting broker tries to register before it exits.
 	RegistrationTimeout time.Duration
@@ -136,7 +136,7 @@ func (v *Values) broker() (*Broker, error) {
 		Rack:                      v.text("broker.rack"),
 		HasRack:                   v.text("broker.rack") != "",
 		AutoCreateTopics:          v.flag("auto.create.topics.enable"),
-		HeartbeatInterval:         v.heartbeat(node.SessionTimeout),
+		HeartbeatInterval:         v.heartbeat(),
 		RegistrationTimeout:       v.millis("initial.broker.registration.timeout.ms"),
 		ControlledShutdown:        v.flag("controlled.shutdown.enable"),
 		ControlledShutdownTimeout: v.millis("controlled.shutdown.timeout.ms"),
@@ -205,8 +205,6 @@ func (b *Broker) checkTimeouts(v *Values) error {
 		return v.problem("replica.fetch.wait.max.ms", "lower it, or raise replica.lag.time.max.ms", "must be at most replica.lag.time.max.ms (%d)", b.ReplicaLagMax.Milliseconds())
 	case b.Groups.SessionMin > b.Groups.SessionMax:
 		return v.problem("group.min.session.timeout.ms", "lower it, or raise group.max.session.timeout.ms", "no consumer could join, because group.max.session.timeout.ms is %d", b.Groups.SessionMax.Milliseconds())
-	case b.HeartbeatInterval*2 > b.SessionTimeout:
-		return v.problem("broker.heartbeat.interval.ms", "remove the key to use the default, one sixth of the session timeout", "must be at most half of broker.session.timeout.ms (%d)", b.SessionTimeout.Milliseconds())
 	}
 	return nil
 }
@@ -245,12 +243,12 @@ func (v *Values) transactions() Transactions {
 	return t
 }
 
-// heartbeat returns the configured heartbeat interval, or one sixth of the session timeout.
-func (v *Values) heartbeat(session time.Duration) time.Duration {
+// heartbeat returns the configured heartbeat interval, or 0.
+func (v *Values) heartbeat() time.Duration {
 	if v.given("broker.heartbeat.interval.ms") {
 		return v.millis("broker.heartbeat.interval.ms")
 	}
-	return session / 6
+	return 0
 }
 
 func (b *Broker) readDirectories(v *Values) (err error) {

@@ -36,13 +36,6 @@ func (l *containerLoader) adaptValues() error {
 			l.set(m.key, strconv.Itoa(m.least))
 		}
 	}
-	session, given := number("broker.session.timeout.ms")
-	if !given {
-		session, _ = strconv.Atoi(keysByName["broker.session.timeout.ms"].Default) // the default is a number
-	}
-	if heartbeat, _ := number("broker.heartbeat.interval.ms"); heartbeat*2 > session {
-		drop("broker.heartbeat.interval.ms", "it is more than half of broker.session.timeout.ms")
-	}
 	// Kafka has no such keys, so a KAFKA_ variable with another value was meant for another program.
 	for _, key := range []string{"log.level", "log.format"} {
 		if s, ok := l.settings[key]; ok && strings.HasPrefix(s.Source.Name, "KAFKA_") && !keysByName[key].kind.ok(s.Value) {

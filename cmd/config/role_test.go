@@ -29,7 +29,7 @@ func TestDefaultsAreKafkasAndLoopback(t *testing.T) {
 	if b.Listeners[0].Address() != "127.0.0.1:9092" || b.Advertised[0] != b.Listeners[0] || !slices.Equal(b.AdminListeners, []string{"127.0.0.1:9645"}) {
 		t.Errorf("listeners %v, advertised %v, admin %v", b.Listeners, b.Advertised, b.AdminListeners)
 	}
-	if b.SessionTimeout != 9*time.Second || b.HeartbeatInterval != 1500*time.Millisecond || b.ReplicaLagMax != 30*time.Second {
+	if b.SessionTimeout != 2*time.Second || b.HeartbeatInterval != 0 || b.ReplicaLagMax != 30*time.Second {
 		t.Errorf("session %v, heartbeat %v, lag %v", b.SessionTimeout, b.HeartbeatInterval, b.ReplicaLagMax)
 	}
 	if b.Topic != (TopicDefaults{}) || b.InterBroker != "PLAINTEXT" {
@@ -128,7 +128,6 @@ func TestBrokerIsRefused(t *testing.T) {
 		"cordoned stranger":   {flagged("cordoned.log.dirs", "/b"), "/b is not in log.dirs"},
 		"cordoned twice":      {flagged("cordoned.log.dirs", "/data,/data/"), "twice"},
 		"all and one":         {flagged("cordoned.log.dirs", "*,/data"), "* is not in log.dirs"},
-		"heartbeat too slow":  {flagged("broker.heartbeat.interval.ms", "5000"), "at most half"},
 		"sasl":                {flagged("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"), "needs a mechanism"},
 		"listener not mapped": {flagged("listener.security.protocol.map", "OTHER:PLAINTEXT"), ""},
 	} {

@@ -21,7 +21,7 @@ import (
 
 const (
 	// catchUpTimeout bounds the wait for an active controller and for lagging brokers. Brokers report their offset in
-	// heartbeats, so it covers two default heartbeat intervals.
+	// heartbeats, so it covers several heartbeat intervals.
 	catchUpTimeout = 3 * time.Second
 	pollInterval   = 50 * time.Millisecond
 )

@@ -166,9 +166,6 @@ func (l layout) properties(s Spec, all []Spec, extra []string) string {
 		fmt.Sprintf("default.replication.factor=%d", replicas),
 		fmt.Sprintf("min.insync.replicas=%d", inSync),
 	}
-	if s.Role == Quorum {
-		lines = append(lines, "broker.session.timeout.ms=3000")
-	}
 	if s.Role == Quorum && s.Host != "" { // in a network namespace, which no other machine can reach
 		lines = append(lines, "listener.security.protocol.map=CONTROLLER:PLAINTEXT")
 	}

@@ -71,7 +71,7 @@ func TestConfigurationIsReadBack(t *testing.T) {
 					t.Fatal(err)
 				}
 				node = q.Node
-				if node.SessionTimeout != 3*time.Second {
+				if node.SessionTimeout != 2*time.Second {
 					t.Errorf("%s has the session timeout %s", s.Name, node.SessionTimeout)
 				}
 			} else {

@@ -94,6 +94,8 @@ type Config struct {
 	Voters func() []controller.Voter
 	// SessionTimeout is how long a broker can miss heartbeats before it is fenced (broker.session.timeout.ms).
 	SessionTimeout time.Duration
+	// LongSessionTimeout applies while many brokers are silent; 0 means [controller.LongSessionTimeout].
+	LongSessionTimeout time.Duration
 	// BalanceInterval is the time between preferred leader elections. The default is 5 minutes, like Kafka's
 	// leader.imbalance.check.interval.seconds.
 	BalanceInterval time.Duration
@@ -118,7 +120,10 @@ func (c Config) withDefaults() Config {
 		c.ProposeTimeout = DefaultProposeTimeout
 	}
 	if c.SessionTimeout <= 0 {
-		c.SessionTimeout = 9 * time.Second
+		c.SessionTimeout = controller.DefaultSessionTimeout
+	}
+	if c.LongSessionTimeout <= 0 {
+		c.LongSessionTimeout = controller.LongSessionTimeout
 	}
 	if c.BalanceInterval <= 0 {
 		c.BalanceInterval = 5 * time.Minute

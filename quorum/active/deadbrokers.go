@@ -112,19 +112,24 @@ func (f Fencing) String() string {
 	return fencingCodes[f]
 }
 
-// countFencings counts the brokers that a batch fences.
-func (c *Core) countFencings(before *fsm.Image, b *metadatav1.Batch) {
+// reportFencings counts and logs the brokers that a batch fences.
+func (c *Core) reportFencings(before *fsm.Image, b *metadatav1.Batch) {
 	for _, r := range b.GetRecords() {
-		change, fence := r.GetBrokerRegistrationChange(), false
-		if change != nil {
-			fence = change.Fenced != nil && change.GetFenced()
-		} else if reg := r.GetRegisterBroker(); reg != nil {
+		change := r.GetBrokerRegistrationChange()
+		id, fence := change.GetBrokerId(), change.GetFenced()
+		if reg := r.GetRegisterBroker(); reg != nil {
 			was, known := before.Broker(reg.GetBrokerId())
-			fence = known && !was.Fenced && reg.GetFenced()
+			id, fence = reg.GetBrokerId(), known && !was.Fenced && reg.GetFenced()
 		}
-		if fence {
-			c.counts.Fencings[fencingOf(b.GetReason().GetCode())]++
+		if !fence {
+			continue
 		}
+		why, level := fencingOf(b.GetReason().GetCode()), hclog.Info
+		if why == FencedSessionExpired || why == FencedProbeRefused {
+			level = hclog.Warn
+		}
+		c.counts.Fencings[why]++
+		c.log(level, "fencing a broker", "broker", id, "reason", b.GetReason().GetCode(), "detail", b.GetReason().GetText())
 	}
 }
 

@@ -87,7 +87,7 @@ func (c *Core) decide(op *Op, env *controller.Env) {
 		d.writes = true
 		for i := range parts {
 			parts[i].owner, parts[i].last = d, i == len(parts)-1
-			c.countFencings(parts[i].before, parts[i].batch)
+			c.reportFencings(parts[i].before, parts[i].batch)
 			c.noteUnclean(parts[i].before, parts[i].batch)
 			c.liveness.NoteFencings(parts[i].before, parts[i].batch)
 		}

@@ -49,6 +49,8 @@ type Contact struct {
 	BrokerEpoch    int64
 	MetadataOffset int64
 	At             time.Time
+	// Timeout is the session timeout that the broker uses, or 0.
+	Timeout time.Duration
 }
 
 // Disconnects carries the sessions that brokers closed unexpectedly since the last step.

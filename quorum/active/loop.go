@@ -60,17 +60,14 @@ func (l *Loop) Run(ctx context.Context) error {
 	defer timer.Stop()
 	for {
 		l.arm(timer)
-		var events []Event
 		select {
 		case <-ctx.Done():
 			l.stop()
 			return nil
 		case <-l.box.wake:
-			events = l.box.drain()
 		case <-timer.C:
-			events = append(l.box.drain(), Tick{})
 		}
-		if err := l.step(ctx, events); err != nil {
+		if err := l.step(ctx, l.box.drain()); err != nil {
 			l.stop()
 			return err
 		}
@@ -90,6 +87,10 @@ func (l *Loop) arm(timer *time.Timer) {
 // order, a pause between the two would make live brokers look expired.
 func (l *Loop) step(ctx context.Context, events []Event) error {
 	now := l.cfg.Env().Now
+	// A tick that is due joins any step, so that the Core notices a pause of this process before it decides anything.
+	if at := l.core.NextTick(); !at.IsZero() && !now.Before(at) {
+		events = append(events, Tick{})
+	}
 	contacts, closings := l.sessions.drain()
 	if len(contacts) > 0 {
 		events = append([]Event{Contacts{contacts}}, events...)
@@ -240,6 +241,9 @@ func (l *Loop) Status() Status { return *l.status.Load() }
 
 // Sessions returns the place where RPC handlers record broker heartbeats.
 func (l *Loop) Sessions() *Sessions { return l.sessions }
+
+// SessionTimeout returns this node's broker.session.timeout.ms.
+func (l *Loop) SessionTimeout() time.Duration { return l.cfg.SessionTimeout }
 
 // Logger returns the loop's logger.
 func (l *Loop) Logger() hclog.Logger { return l.cfg.Logger }

@@ -149,7 +149,7 @@ func TestDecisionOfAMinuteLeavesAHundredSessionsAlive(t *testing.T) {
 		for id := range int32(brokers) {
 			wg.Go(func() { // the session's goroutine
 				for ctx.Err() == nil {
-					l.Sessions().Touch(id, epochs[id], m.image().AppliedOffset())
+					l.Sessions().Touch(id, epochs[id], m.image().AppliedOffset(), 0)
 					select {
 					case <-ctx.Done():
 					case <-time.After(1500 * time.Millisecond):
@@ -190,7 +190,7 @@ func unfenced(t *testing.T, l *Loop, m *modelLog, id int32) int64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.Sessions().Touch(id, reg.GetBrokerEpoch(), m.image().AppliedOffset())
+	l.Sessions().Touch(id, reg.GetBrokerEpoch(), m.image().AppliedOffset(), 0)
 	beat := &controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: reg.GetBrokerEpoch(), MetadataOffset: m.image().AppliedOffset()}
 	if _, _, err := Do(t.Context(), l, controller.Heartbeat, beat, nil, fsm.UUID{}); err != nil {
 		t.Fatal(err)
@@ -335,13 +335,14 @@ func TestSessionsStampOnArrival(t *testing.T) {
 	now := time.UnixMilli(1000)
 	woken := 0
 	s := newSessions(func() time.Time { return now }, func() { woken++ })
-	s.Touch(2, 7, 50)
+	s.Touch(2, 7, 50, 0)
 	now = now.Add(time.Second)
-	s.Touch(1, 5, 60)
-	s.Touch(2, 6, 70) // an older incarnation
+	s.Touch(1, 5, 59, time.Minute)
+	s.Touch(1, 5, 60, time.Second)
+	s.Touch(2, 6, 70, 0) // an older incarnation
 	now = now.Add(time.Minute)
 	got, _ := s.drain()
-	want := []Contact{{1, 5, 60, time.UnixMilli(2000)}, {2, 7, 50, time.UnixMilli(1000)}}
+	want := []Contact{{1, 5, 60, time.UnixMilli(2000), time.Minute}, {2, 7, 50, time.UnixMilli(1000), 0}}
 	if len(got) != 2 || got[0] != want[0] || got[1] != want[1] {
 		t.Fatalf("got %v, want %v", got, want)
 	}

@@ -114,6 +114,7 @@ func (c *Core) extendSessionsAfterStall(now time.Time) {
 func (c *Core) onContacts(contacts []Contact) {
 	for _, n := range contacts {
 		c.liveness.Touch(n.BrokerID, n.BrokerEpoch, n.MetadataOffset, n.At)
+		c.liveness.NoteTimeout(n.BrokerID, n.BrokerEpoch, n.Timeout)
 	}
 }
 

@@ -32,12 +32,13 @@ func newSessions(now func() time.Time, wake func()) *Sessions {
 //
 // It does not wake the loop. Every step drains the heartbeats first, so the next check for expired sessions sees
 // them. Closed does wake it, because a probe should not wait for the next tick.
-func (s *Sessions) Touch(id int32, brokerEpoch, metadataOffset int64) time.Time {
+func (s *Sessions) Touch(id int32, brokerEpoch, metadataOffset int64, timeout time.Duration) time.Time {
 	at := s.now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old, ok := s.news[id]; !ok || old.BrokerEpoch <= brokerEpoch {
-		s.news[id] = Contact{BrokerID: id, BrokerEpoch: brokerEpoch, MetadataOffset: metadataOffset, At: at}
+		// Only the first heartbeat after a failover has the timeout of the previous controller, so it must not be lost.
+		s.news[id] = Contact{BrokerID: id, BrokerEpoch: brokerEpoch, MetadataOffset: metadataOffset, At: at, Timeout: max(timeout, old.Timeout)}
 	}
 	return at
 }

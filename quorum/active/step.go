@@ -120,7 +120,7 @@ func NewCore(cfg Config) *Core {
 	return &Core{
 		cfg:        cfg,
 		entryBytes: fsm.MaxEntryBytes - envelopeOverhead,
-		liveness:   controller.NewLiveness(cfg.SessionTimeout),
+		liveness:   controller.NewLiveness(cfg.SessionTimeout, cfg.LongSessionTimeout),
 		watch:      controller.NewWatch(), brokersChanged: true,
 		recovery:  recovery{inventories: controller.NewInventories()},
 		mutations: controller.NewMutationQuotas(),

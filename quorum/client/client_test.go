@@ -311,7 +311,7 @@ func TestSessionEndsWhenTheNodeIsDeposedAndTheNextOpensElsewhere(t *testing.T) {
 	})
 }
 
-// A broker whose cached controller is paused must reach the new one well within 3 s, the session timeout of `skiff up`.
+// A broker whose cached controller is paused must reach the new one well within the session timeout of 2 s.
 func TestSessionIsNotOpenedAtAFrozenControllerWhenAnotherIsActive(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)

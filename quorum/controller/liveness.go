@@ -1,12 +1,21 @@
 package controller
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+const (
+	// DefaultSessionTimeout is the default of broker.session.timeout.ms.
+	DefaultSessionTimeout = 2 * time.Second
+	// LongSessionTimeout replaces a shorter session timeout where a mistake costs more than a change of leaders. It is
+	// Kafka's default.
+	LongSessionTimeout = 9 * time.Second
 )
 
 // maxMetadataLag is how many records a broker may lag and still count as caught up. It equals one full batch.
@@ -30,7 +39,12 @@ const unknownOffset int64 = -1
 // Fencing a live broker by mistake moves its leaderships, but a clean election loses no committed record. That depends
 // on epochs and the ISR, and not on these clocks.
 type Liveness struct {
-	sessionTimeout time.Duration
+	// Invariant: sessionTimeout <= longTimeout.
+	sessionTimeout, longTimeout time.Duration
+	// longestReported is the longest timeout in any heartbeat to this controller.
+	longestReported time.Duration
+	// manySilentAt is the last time at which [Liveness.manySilent] was true.
+	manySilentAt time.Time
 	// since is when this controller became active. The session of a broker without a heartbeat starts then.
 	since   time.Time
 	brokers map[int32]contact
@@ -48,6 +62,8 @@ type Liveness struct {
 type contact struct {
 	brokerEpoch int64
 	last        time.Time
+	// timeout is the session timeout in the last heartbeat, or 0.
+	timeout time.Duration
 	// granted is true if last was set by a controller failover and not by a heartbeat.
 	granted bool
 	// closed is true if the connection closed without a goodbye and no heartbeat has arrived since.
@@ -60,9 +76,10 @@ type contact struct {
 }
 
 // NewLiveness returns a Liveness without sessions.
-func NewLiveness(sessionTimeout time.Duration) *Liveness {
+func NewLiveness(sessionTimeout, longTimeout time.Duration) *Liveness {
 	return &Liveness{
-		sessionTimeout: sessionTimeout, brokers: map[int32]contact{}, fencings: map[int32]int64{},
+		sessionTimeout: sessionTimeout, longTimeout: max(sessionTimeout, longTimeout),
+		brokers: map[int32]contact{}, fencings: map[int32]int64{},
 		applied: map[int32]int64{}, appliedBefore: map[int32]int64{},
 		takeovers: map[int32]takeover{}, refused: map[int32]refusedRegistration{},
 	}
@@ -99,6 +116,34 @@ func (l *Liveness) Touch(id int32, brokerEpoch, metadataOffset int64, now time.T
 	if c.metadataOffset != unknownOffset {
 		l.applied[id] = c.metadataOffset
 	}
+}
+
+// NoteTimeout records the session timeout that a broker uses, or 0 if its heartbeat has none. Call it after Touch.
+func (l *Liveness) NoteTimeout(id int32, brokerEpoch int64, timeout time.Duration) {
+	if c, ok := l.brokers[id]; ok && c.brokerEpoch == brokerEpoch {
+		c.timeout = timeout
+		l.brokers[id] = c
+		l.longestReported = max(l.longestReported, l.timeoutOf(c))
+	}
+}
+
+// timeoutOf returns the timeout of one session. It is at least the value that the broker uses, because the broker's
+// heartbeat interval and its lease (ADR 0081) follow that value.
+//
+// A broker that has not reached this controller has the value of the previous one. The other brokers report it.
+func (l *Liveness) timeoutOf(c contact) time.Duration {
+	if c.granted {
+		return max(l.sessionTimeout, l.longestReported)
+	}
+	return max(l.sessionTimeout, cmp.Or(c.timeout, l.longTimeout))
+}
+
+// contactOf returns the session of a registered broker. Without a heartbeat, it starts when this controller did.
+func (l *Liveness) contactOf(b *fsm.Broker) contact {
+	if c, ok := l.brokers[b.ID]; ok && c.brokerEpoch == b.Epoch {
+		return c
+	}
+	return contact{last: l.since, granted: true}
 }
 
 // NoteFencings records the metadata offsets at which a batch fences brokers. before is the image before the batch.
@@ -153,20 +198,30 @@ const (
 
 // silence estimates whether a broker has died, without waiting for its session to expire.
 func (l *Liveness) silence(b *fsm.Broker, now time.Time) silence {
-	c, ok := l.brokers[b.ID]
-	switch {
-	case !ok || c.brokerEpoch != b.Epoch:
-		c = contact{last: l.since, granted: true}
-		fallthrough
+	switch c := l.contactOf(b); {
 	case c.granted:
 		if now.Sub(c.last) < failoverGrace {
 			return silenceUnclear
 		}
 		return silenceLong
-	case c.closed || now.Sub(c.last) > l.sessionTimeout/2:
+	case c.closed || now.Sub(c.last) > l.timeoutOf(c)/2:
 		return silenceLong
 	}
 	return silenceNone
+}
+
+// manySilent reports whether more than max(1, a third) of the brokers are silent, or all. The fault may then be near
+// the controller, while the brokers still serve their clients. Fenced brokers count as silent: during a rolling restart,
+// one more fencing would take partitions below min.insync.replicas.
+func (l *Liveness) manySilent(img *fsm.Image, now time.Time) bool {
+	brokers, silent := 0, 0
+	for b := range img.Brokers() {
+		brokers++
+		if b.Fenced || l.silence(b, now) == silenceLong {
+			silent++
+		}
+	}
+	return silent > max(1, brokers/3) || silent == brokers
 }
 
 // Forget ends a broker's session, so that another process can use its id immediately.
@@ -181,7 +236,7 @@ func (l *Liveness) Forget(id int32) {
 // The cost is that a broker which died just before the failover also gets a new session. [Watch] shortens that wait if
 // the broker's port refuses connections.
 func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
-	l.since = now
+	l.since, l.longestReported = now, 0
 	clear(l.brokers)
 	clear(l.fencings)
 	clear(l.applied)
@@ -231,10 +286,12 @@ func (l *Liveness) clears(s *Suspicion) bool {
 	return c.last.After(s.Since)
 }
 
-// Alive reports whether a broker has an unexpired session with exactly this epoch.
+// Alive reports whether the process with exactly this broker epoch may still run. Callers give away its id or stop
+// waiting for its logs, so the long timeout applies unless its connection has closed.
 func (l *Liveness) Alive(id int32, brokerEpoch int64, now time.Time) bool {
 	c, ok := l.brokers[id]
-	return ok && c.brokerEpoch == brokerEpoch && now.Sub(c.last) <= l.sessionTimeout
+	silent := now.Sub(c.last)
+	return ok && c.brokerEpoch == brokerEpoch && (silent <= l.timeoutOf(c) || !c.closed && silent <= l.longTimeout)
 }
 
 // isRunning reports whether a broker is unfenced, or sends heartbeats while it starts or an operator has fenced it.
@@ -246,18 +303,27 @@ func (l *Liveness) isRunning(b *fsm.Broker, now time.Time) bool {
 
 // Overdue returns how long ago a broker's session expired. It is negative for a valid session.
 func (l *Liveness) Overdue(b *fsm.Broker, now time.Time) time.Duration {
-	last := l.since
-	if c, ok := l.brokers[b.ID]; ok && c.brokerEpoch == b.Epoch {
-		last = c.last
+	c := l.contactOf(b)
+	return now.Sub(c.last) - l.timeoutOf(c) - l.extension(c)
+}
+
+// extension returns the time that is added to a session because many brokers were silent. It ends at the long timeout,
+// so a broker that comes and goes cannot keep a dead one unfenced.
+//
+// It is twice the broker's silence until then. Brokers return one by one after a network fault, because TCP doubles its
+// delay with each retransmission. If the first returns after 3 s, the last may need 6 s.
+func (l *Liveness) extension(c contact) time.Duration {
+	if !l.manySilentAt.After(c.last) {
+		return 0
 	}
-	return now.Sub(last) - l.sessionTimeout
+	return max(0, min(2*l.manySilentAt.Sub(c.last), l.longTimeout-l.timeoutOf(c)))
 }
 
 // CaughtUp reports whether a broker's metadata is current. The broker must have sent a heartbeat within half a session
 // timeout, and be at most maxMetadataLag behind the given offset. A session granted by a failover does not count.
 func (l *Liveness) CaughtUp(b *fsm.Broker, applied int64, now time.Time) bool {
 	c, ok := l.brokers[b.ID]
-	return ok && c.brokerEpoch == b.Epoch && !c.granted && now.Sub(c.last) <= l.sessionTimeout/2 &&
+	return ok && c.brokerEpoch == b.Epoch && !c.granted && now.Sub(c.last) <= l.timeoutOf(c)/2 &&
 		c.metadataOffset >= b.Epoch && applied-c.metadataOffset <= maxMetadataLag
 }
 

@@ -84,7 +84,7 @@ func TestABrokerNeverHeardExpiresASessionAfterTheClaim(t *testing.T) {
 
 // The offset that a controlled shutdown waits for is fixed until the broker is fenced or restarts.
 func TestControlledShutdownOffsetIsSetOnce(t *testing.T) {
-	l := NewLiveness(time.Second)
+	l := NewLiveness(time.Second, LongSessionTimeout)
 	now := time.Unix(0, 0)
 	l.SetControlledShutdownOffset(1, 5)
 	if _, ok := l.ControlledShutdownOffset(1); ok {
@@ -133,7 +133,7 @@ func TestLowestActiveOffsetLooksAtActiveBrokersOnly(t *testing.T) {
 }
 
 func TestCloneIsIndependent(t *testing.T) {
-	l := NewLiveness(time.Second)
+	l := NewLiveness(time.Second, LongSessionTimeout)
 	now := time.Unix(0, 0)
 	l.Touch(1, 1, 1, now)
 	c := l.Clone()

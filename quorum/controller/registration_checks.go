@@ -95,7 +95,7 @@ func (e *Env) checkNotAlive(img *fsm.Image, req *controllerv1.RegisterRequest, i
 	}
 	return refusal(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION,
 		"broker id %d is in use by a process%s with other log directories; if that process is dead, the id is free within %s; otherwise use another node.id",
-		was.ID, atAddress(was), e.Liveness.SessionTimeout())
+		was.ID, atAddress(was), e.Liveness.longTimeout)
 }
 
 // checkRecordsKept refuses a broker that returns without a directory that may hold the only complete log of a

@@ -162,12 +162,12 @@ func CancelRemovals(img *fsm.Image, env *Env, req *controllerv1.RemoveBrokersReq
 // finishRemovals unregisters the brokers that are being removed and have no replica left. It marks their directories, so
 // the next registration is refused and the process exits with code 78.
 //
-// A certificate is denied one session later. Otherwise the broker could not connect to receive that refusal.
+// A certificate is denied after the long session timeout. Otherwise the broker could not connect to receive that refusal.
 func (e *Env) finishRemovals(s *survey) (batches []*metadatav1.Batch, unregistered []int32) {
 	for mark := range s.img.Marks(fsm.MarkRemoving) {
 		id, deny := mark.Broker, e.Certificates.Used && !mark.KeepCertificate
 		b, registered := s.img.Broker(id)
-		if s.img.NumReplicasOf(id) > 0 || deny && !registered && s.unchangedFor(id) < e.Liveness.SessionTimeout() {
+		if s.img.NumReplicasOf(id) > 0 || deny && !registered && s.unchangedFor(id) < e.Liveness.longTimeout {
 			continue
 		}
 		if e.checkRestored(s.img, nil) != nil {

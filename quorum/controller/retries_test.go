@@ -25,7 +25,7 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 		t.Fatalf("%v", first.Reply)
 	}
 	elsewhere := *w.env
-	elsewhere.Liveness = NewLiveness(w.liveness.SessionTimeout())
+	elsewhere.Liveness = NewLiveness(w.liveness.SessionTimeout(), LongSessionTimeout)
 	again := create(w.img, &elsewhere, req)
 	if len(again.Batches) > 0 || again.Reply.GetMetadataOffset() != w.img.AppliedOffset() {
 		t.Errorf("the retry writes %v, answered at %d of %d", again.Batches, again.Reply.GetMetadataOffset(), w.img.AppliedOffset())

@@ -14,8 +14,24 @@ import (
 const maxNamedInReason = 8
 
 // ExpireSessions fences the brokers with expired sessions and returns their ids. They are fenced in one decision, so
-// leadership never moves from one dead broker to another.
+// leadership never moves from one dead broker to another. While many brokers are silent, sessions last for the long
+// timeout (ADR 0021).
 func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
+	if !env.Liveness.manySilent(img, env.Now) {
+		return fenceExpired(img, env)
+	}
+	// A decision must not change the soft state, so this one reads a copy.
+	extended, live := *env, *env.Liveness
+	extended.Liveness, live.manySilentAt = &live, env.Now
+	d := fenceExpired(img, &extended)
+	d.Update = func(s *SoftState) {
+		s.Liveness.manySilentAt = live.manySilentAt
+		clearShutdowns(d.Reply)(s)
+	}
+	return d
+}
+
+func fenceExpired(img *fsm.Image, env *Env) Decision[[]int32] {
 	ids := env.Liveness.Expired(img, env.Now)
 	if len(ids) == 0 || env.othersExpireSoon(img) {
 		return Decision[[]int32]{}
@@ -34,13 +50,13 @@ func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 }
 
 // othersExpireSoon reports whether every unfenced broker is silent while some still have a session. Fencing then waits
-// for those, for at most half a session. The wait costs nothing, because there is no broker to fail over to.
+// for those, for at most half the long timeout. The wait costs nothing, because there is no broker to fail over to.
 //
 // Brokers that die together sent their last heartbeats at different times. Fenced one by one, they would shrink every
 // ISR to the broker that happened to expire last, and all partitions would depend on its return.
 //
-// For example, with a 6 s session, three brokers send their last heartbeats at 0 s, 0.4 s and 0.9 s. The first expires
-// at 6 s, and all three are fenced together after 6.9 s. A heartbeat from any of them ends the wait.
+// For example, three brokers send their last heartbeats at 0 s, 0.4 s and 0.9 s. The first expires
+// at 9 s, and all three are fenced together after 9.9 s. A heartbeat from any of them ends the wait.
 func (e *Env) othersExpireSoon(img *fsm.Image) bool {
 	pending := false
 	for b := range img.Brokers() {
@@ -48,7 +64,7 @@ func (e *Env) othersExpireSoon(img *fsm.Image) bool {
 			continue
 		}
 		overdue := e.Liveness.Overdue(b, e.Now)
-		if e.Liveness.silence(b, e.Now) != silenceLong || overdue > e.Liveness.SessionTimeout()/2 {
+		if e.Liveness.silence(b, e.Now) != silenceLong || overdue > e.Liveness.longTimeout/2 {
 			return false
 		}
 		pending = pending || overdue <= 0
@@ -71,10 +87,14 @@ func (e *Env) expiryReason(brokers []*fsm.Broker) *metadatav1.Reason {
 			parts = append(parts, fmt.Sprintf("and %d more", len(brokers)-maxNamedInReason))
 			break
 		}
-		silent := (e.Liveness.Overdue(b, e.Now) + e.Liveness.SessionTimeout()).Round(100 * time.Millisecond).Seconds()
+		silent := e.Now.Sub(e.Liveness.contactOf(b).last).Round(100 * time.Millisecond).Seconds()
 		parts = append(parts, fmt.Sprintf("broker %d sent no heartbeat for %.1f s", b.ID, silent))
 	}
-	return reason("session_expired", "%s (session timeout %s)", strings.Join(parts, ", "), e.Liveness.SessionTimeout())
+	first, extended := e.Liveness.contactOf(brokers[0]), ""
+	if e.Liveness.extension(first) > 0 {
+		extended = ", extended because too many brokers were silent or fenced"
+	}
+	return reason("session_expired", "%s (session timeout %s%s)", strings.Join(parts, ", "), e.Liveness.timeoutOf(first), extended)
 }
 
 // FenceRefused fences the brokers that refused a probe and returns their ids. It skips a broker that has sent a

@@ -75,7 +75,7 @@ func newWorld(t tester) *world {
 	}
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	w := &world{
-		t: t, img: img, start: start, liveness: NewLiveness(9 * time.Second), watch: NewWatch(), probing: map[int32]Probe{},
+		t: t, img: img, start: start, liveness: NewLiveness(9*time.Second, LongSessionTimeout), watch: NewWatch(), probing: map[int32]Probe{},
 		incarnations: map[int32]byte{}, stopped: map[int32]bool{}, racks: map[int32]string{},
 		gone: map[string]fsm.UUID{},
 	}

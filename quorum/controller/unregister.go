@@ -27,7 +27,7 @@ func UnregisterBroker(img *fsm.Image, env *Env, req *controllerv1.UnregisterBrok
 	if env.Liveness.isRunning(b, env.Now) {
 		return refuse[*controllerv1.UnregisterBrokerResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
 			"broker %d is running%s, and would register again; stop it, and repeat the command (if it has just died, wait up to %s)",
-			id, atAddress(b), env.Liveness.SessionTimeout())
+			id, atAddress(b), env.Liveness.longTimeout)
 	}
 	reply := &controllerv1.UnregisterBrokerResponse{}
 	records := slices.Collect(env.leave(img, []int32{id}, &logLoss{broker: id, kind: lostEverything}))

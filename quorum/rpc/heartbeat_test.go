@@ -21,7 +21,7 @@ func fencedBroker(t *testing.T) (*fsm.Image, int64) {
 		t.Fatal(err)
 	}
 	env := &controller.Env{Limits: controller.DefaultLimits(), Defaults: controller.KafkaDefaults()}
-	env.Liveness = controller.NewLiveness(9 * time.Second)
+	env.Liveness = controller.NewLiveness(9*time.Second, controller.LongSessionTimeout)
 	d := controller.RegisterBroker(img, env, &controllerv1.RegisterRequest{
 		BrokerId: 1, IncarnationId: fsm.UUID{3}.Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{fsm.UUID{4}.Bytes()},
 		Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}},

@@ -165,7 +165,8 @@ func (ss *session) handleHeartbeat(req *controllerv1.SessionRequest) error {
 	decide := func() { ss.decide(req) }
 	h := ss.heartbeats.accept(&ss.state, ss.Image(), req, decide)
 	if h.RenewsSession {
-		at := ss.Loop.Sessions().Touch(req.GetBrokerId(), req.GetBrokerEpoch(), req.GetMetadataOffset())
+		timeout := time.Duration(req.GetSessionTimeoutMs()) * time.Millisecond
+		at := ss.Loop.Sessions().Touch(req.GetBrokerId(), req.GetBrokerEpoch(), req.GetMetadataOffset(), timeout)
 		ss.Observers.record(req, ss.Image(), at)
 	}
 	switch h.Action {
@@ -210,7 +211,7 @@ func (ss *session) decide(req *controllerv1.SessionRequest) {
 // collector, which costs more than the heartbeat itself. A broker that does not read either blocks the receiver until
 // its session expires, or overflows the queue and is disconnected.
 func (ss *session) respond(broker int32, resp *controllerv1.SessionResponse) error {
-	resp.TimeMs = time.Now().UnixMilli()
+	resp.TimeMs, resp.SessionTimeoutMs = time.Now().UnixMilli(), ss.Loop.SessionTimeout().Milliseconds()
 	select {
 	case ss.responses <- resp:
 	default:

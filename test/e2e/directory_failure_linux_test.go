@@ -56,7 +56,6 @@ func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
 	args := []string{"brokerd",
 		"--set", fmt.Sprintf("node.id=%d", diskID), "--set", "log.dirs=" + strings.Join(b.dirs, ","),
 		"--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "admin.listeners=127.0.0.1:0",
-		"--set", "broker.session.timeout.ms=3000",
 		"--set", "controller.quorum.bootstrap.servers=" + strings.Join(cluster.Controllers(), ","),
 	}
 	b.Process = harness.StartProcess(t, exec.Command(harness.Binary(t), args...), "")

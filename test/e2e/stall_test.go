@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
 // The session timeout of a local cluster, and a duration after which an expired broker is certainly fenced.
 const (
-	localSession   = 3 * time.Second
+	localSession   = controller.DefaultSessionTimeout
 	afterTheirTime = 2 * localSession
 )
 
@@ -101,7 +102,7 @@ func TestPausedControllerFencesNoBroker(t *testing.T) {
 		before := leaderEpochs(t, c, topic)
 		only := c.ActiveController()
 		c.Pause(only)
-		span(t, afterTheirTime)
+		span(t, controller.LongSessionTimeout+time.Second)
 		c.Resume(only)
 		span(t, localSession)
 		wantNoFencing(t, c, topic, before)
@@ -191,7 +192,7 @@ func TestControllerWhoseDiskHangsIsReplaced(t *testing.T) {
 	before := leaderEpochs(t, c, topic)
 	first := c.ActiveController()
 	start, pid := time.Now(), c.Node(first).PID
-	end := slowDisk(t, pid, 4*localSession)
+	end := slowDisk(t, pid, 12*time.Second)
 	createNext(t, c, "meanwhile", 3)
 	t.Logf("the next topic was created %s after the disk hung", time.Since(start).Round(time.Millisecond))
 	if second := c.ActiveController(); second == first {

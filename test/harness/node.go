@@ -12,6 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/test/bench/measure"
 )
 
 // statusClient does not reuse connections, because they break when a node restarts.
@@ -210,4 +211,20 @@ func (c *Cluster) Agreement() (daemon.Status, error) {
 		}
 	}
 	return first, nil
+}
+
+// ExpiredSessions returns the log line of each fencing for missed heartbeats.
+func (c *Cluster) ExpiredSessions() []string {
+	c.t.Helper()
+	var logs []string
+	for _, n := range c.Nodes() {
+		if n.Role == localcluster.Quorum {
+			logs = append(logs, n.Log)
+		}
+	}
+	lines, err := measure.ExpiredSessions(logs...)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return lines
 }

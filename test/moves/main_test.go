@@ -33,7 +33,7 @@ const (
 	patience = 2 * time.Minute
 	// evenWithin is how long leaders may stay unbalanced after the last restart.
 	evenWithin = 60 * time.Second
-	// failover is the longest time that a partition may be without a leader: a session of 3 s, its expiry, and an election.
+	// failover is the longest time that a partition may be without a leader: a session of 2 s, its expiry, and an election.
 	failover = 5 * time.Second
 )
 

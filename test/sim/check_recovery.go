@@ -109,7 +109,7 @@ func (f *topicCreator) loop() {
 const fencingSlack = 2 * time.Second
 
 // watchSessions checks that a broker without heartbeats is fenced in time. The limit is the session timeout plus the
-// controller's check interval, an eighth of it.
+// controller's check interval, an eighth of it. Brokers that are silent together get the long timeout.
 func (s *Sim) watchSessions() {
 	s.agenda.after(500*time.Millisecond, nil, s.watchSessions)
 	n := s.raft.leader
@@ -117,15 +117,33 @@ func (s *Sim) watchSessions() {
 		return
 	}
 	s.check.watchDirectories(n)
+	timeout := s.sessionLimit(n)
 	for _, b := range s.brokers {
 		reg, ok := n.img.Broker(b.id)
 		if !ok || reg.Fenced {
 			continue
 		}
 		silent := time.Duration(s.agenda.now - max(n.heard[b.id], n.openedAt, n.thawedAt))
-		if silent > s.opt.Session+s.opt.Session/8+fencingSlack {
-			s.fail(7, "%s sent no heartbeat for %s but is not fenced; the session timeout is %s", b.name, silent, s.opt.Session)
+		if silent > timeout+s.opt.Session/8+fencingSlack {
+			s.fail(7, "%s sent no heartbeat for %s but is not fenced; the session timeout is %s", b.name, silent, timeout)
 			return
 		}
 	}
+}
+
+// sessionLimit returns how long the active controller n may wait for a heartbeat now.
+func (s *Sim) sessionLimit(n *node) time.Duration {
+	silent := 0
+	for _, b := range s.brokers {
+		if reg, ok := n.img.Broker(b.id); ok && reg.Fenced || !b.up || s.agenda.now-n.heard[b.id] > int64(s.opt.Session/3) {
+			silent++
+		}
+	}
+	if silent > 1 {
+		n.severalSilentAt = s.agenda.now
+	}
+	if s.agenda.now-n.severalSilentAt > int64(s.opt.Session) {
+		return s.opt.Session
+	}
+	return max(s.opt.Session, s.opt.LongSession) * 3 / 2 // the first waits for the others for half a timeout
 }

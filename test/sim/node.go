@@ -44,7 +44,9 @@ type node struct {
 	// applying is set while applyCommitted is scheduled.
 	applying bool
 	contacts []active.Contact
-	waiting  map[*active.Op]func(active.Outcome)
+	// severalSilentAt is when watchSessions last saw more than one broker that was down or late.
+	severalSilentAt int64
+	waiting         map[*active.Op]func(active.Outcome)
 	// desk and links hold the state of the brokers' sessions.
 	desk  *rpc.HeartbeatCoalescer[*beat]
 	links []*link
@@ -89,7 +91,7 @@ func (n *node) boot() {
 			return &controller.Env{Now: s.agenda.time(), Rand: s.rnd, Limits: s.limits, Defaults: s.defaults}
 		},
 		Registration:   func() *metadatav1.ControllerRegistered { return registration },
-		SessionTimeout: s.plant.session(s.opt.Session),
+		SessionTimeout: s.plant.session(s.opt.Session), LongSessionTimeout: s.opt.LongSession,
 		ProposeTimeout: s.opt.ProposeTimeout,
 	})
 	s.tracef("%s starts at metadata offset %d", n.name, n.img.AppliedOffset())

@@ -102,6 +102,7 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 		n.heard[req.GetBrokerId()] = n.s.agenda.now
 		n.contacts = append(n.contacts, active.Contact{
 			BrokerID: req.GetBrokerId(), BrokerEpoch: req.GetBrokerEpoch(), MetadataOffset: req.GetMetadataOffset(), At: n.s.agenda.time(),
+			Timeout: n.s.opt.Session,
 		})
 	}
 	if req.GetGoodbye() {

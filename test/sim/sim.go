@@ -29,6 +29,8 @@ type Options struct {
 	Depth int
 	// Session is the brokers' session timeout. Lag is replica.lag.time.max.ms.
 	Session, Lag time.Duration
+	// LongSession applies while many brokers are silent. Most faults must outlast it, or few runs would lose a whole ISR.
+	LongSession time.Duration
 	// ProposeTimeout bounds the wait for one entry.
 	ProposeTimeout time.Duration
 	// Think is the mean pause of a client.
@@ -73,7 +75,8 @@ func DefaultOptions(seed uint64) Options {
 	rnd := rand.New(rand.NewPCG(seed, 0x0f))
 	o := Options{
 		Seed: seed, Duration: 90 * time.Second, Controllers: 3 + 2*rnd.IntN(2), Brokers: 3 + rnd.IntN(3), DataTopics: 1 + rnd.IntN(3),
-		Depth: 1, Session: 3 * time.Second, Lag: 4 * time.Second, ProposeTimeout: 5 * time.Second, Think: 100 * time.Millisecond,
+		Session: 3 * time.Second, LongSession: 4 * time.Second,
+		Depth: 1, Lag: 4 * time.Second, ProposeTimeout: 5 * time.Second, Think: 100 * time.Millisecond,
 		FaultMean: 1500 * time.Millisecond, SegmentBytes: 4096, FetchBytes: 1 << 20, Admins: 3, Disk: 3 * time.Millisecond,
 	}
 	if rnd.IntN(2) == 0 {

@@ -33,9 +33,8 @@ func play(t *testing.T, o Options, script func(*stage)) {
 
 // TestDoctorNamesWhatMakesAClientFail is what `make long SUITE=outages` runs.
 func TestDoctorNamesWhatMakesAClientFail(t *testing.T) {
-	// The session timeout is the default, which `skiff up` lowers. All other timeouts keep their defaults too, because they
-	// decide what doctor can know after 15 s. A restarted broker soon leads again.
-	o := Options{Secure: true, Set: []string{"broker.session.timeout.ms=9000", "leader.imbalance.check.interval.seconds=1"}}
+	// All timeouts keep their defaults, because they decide what doctor can know after 15 s. A restarted broker soon leads again.
+	o := Options{Secure: true, Set: []string{"leader.imbalance.check.interval.seconds=1"}}
 	selected, list := regexp.MustCompile(*only), outages()
 	todo := make(chan outage, len(list))
 	for _, one := range list {

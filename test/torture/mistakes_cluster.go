@@ -83,7 +83,6 @@ func (c *operatedCluster) writeConfig(s *service) {
 		"admin.listeners=" + s.admin,
 		"log.dirs=" + s.data,
 		"controller.quorum.bootstrap.servers=" + strings.Join(serviceAddresses(c.voters), ","),
-		"broker.session.timeout.ms=3000",
 	}, "\n")), 0o600))
 }
 

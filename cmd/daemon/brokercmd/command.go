@@ -139,7 +139,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		NodeID: cfg.NodeID, Dirs: cfg.LogDirs, Cordoned: cfg.CordonedDirs, Controllers: cfg.BootstrapServers,
 		MetadataDir: metadataDir(cfg), DirectoryFailureTimeout: cfg.DirectoryFailureTimeout,
 		InterBroker: cfg.InterBroker, FollowerListeners: cfg.FollowerListeners, Rack: cfg.Rack, HasRack: cfg.HasRack, FollowerReads: cfg.FollowerReads,
-		HeartbeatInterval: givenHeartbeat(cfg), RegistrationTimeout: registrationTimeout(cfg),
+		HeartbeatInterval: cfg.HeartbeatInterval, RegistrationTimeout: registrationTimeout(cfg),
 		ControlledShutdown: cfg.ControlledShutdown, ControlledShutdownTimeout: cfg.ControlledShutdownTimeout,
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
@@ -212,14 +212,6 @@ func registrationTimeout(cfg *config.Broker) time.Duration {
 		}
 	}
 	return max(brokerd.DefaultRegistrationTimeout, 2*cfg.SessionTimeout)
-}
-
-// givenHeartbeat returns 0 for the default interval. The broker then derives it from the controller's session timeout.
-func givenHeartbeat(cfg *config.Broker) time.Duration {
-	if cfg.HeartbeatInterval == cfg.SessionTimeout/6 {
-		return 0
-	}
-	return cfg.HeartbeatInterval
 }
 
 // topicDefaults returns the static values of the dynamic broker configs, such as log.retention.ms. It omits keys that

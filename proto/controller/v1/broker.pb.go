@@ -724,9 +724,12 @@ type SessionRequest struct {
 	CordonedDirectories [][]byte `protobuf:"bytes,9,rep,name=cordoned_directories,json=cordonedDirectories,proto3" json:"cordoned_directories,omitempty"`
 	// clock_ahead_ms is how far the broker's wall clock is at least ahead of this controller's, or behind if it is
 	// negative. It is 0 if the difference is unknown or within the round trip time. No decision depends on it.
-	ClockAheadMs  int64 `protobuf:"zigzag64,10,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ClockAheadMs int64 `protobuf:"zigzag64,10,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`
+	// session_timeout_ms is the timeout that the broker uses for its heartbeats and its lease. The controller applies it
+	// if it is longer than its own. 0 counts as 9 s.
+	SessionTimeoutMs int64 `protobuf:"varint,11,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SessionRequest) Reset() {
@@ -829,6 +832,13 @@ func (x *SessionRequest) GetClockAheadMs() int64 {
 	return 0
 }
 
+func (x *SessionRequest) GetSessionTimeoutMs() int64 {
+	if x != nil {
+		return x.SessionTimeoutMs
+	}
+	return 0
+}
+
 // SessionResponse is the state that the controller wants the broker to have.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -847,9 +857,11 @@ type SessionResponse struct {
 	// metadata_offset that the controller has applied.
 	MetadataOffset int64 `protobuf:"varint,7,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	// time_ms is the controller's wall clock in Unix milliseconds. Older builds leave it at 0.
-	TimeMs        int64 `protobuf:"varint,8,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TimeMs int64 `protobuf:"varint,8,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// session_timeout_ms is the controller's broker.session.timeout.ms. The broker adopts it.
+	SessionTimeoutMs int64 `protobuf:"varint,9,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SessionResponse) Reset() {
@@ -934,6 +946,13 @@ func (x *SessionResponse) GetMetadataOffset() int64 {
 func (x *SessionResponse) GetTimeMs() int64 {
 	if x != nil {
 		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *SessionResponse) GetSessionTimeoutMs() int64 {
+	if x != nil {
+		return x.SessionTimeoutMs
 	}
 	return 0
 }
@@ -1743,7 +1762,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
-	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\xfe\x02\n" +
+	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\xac\x03\n" +
 	"\x0eSessionRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12'\n" +
@@ -1756,7 +1775,8 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x13offline_directories\x18\b \x03(\fR\x12offlineDirectories\x121\n" +
 	"\x14cordoned_directories\x18\t \x03(\fR\x13cordonedDirectories\x12$\n" +
 	"\x0eclock_ahead_ms\x18\n" +
-	" \x01(\x12R\fclockAheadMs\"\xaf\x02\n" +
+	" \x01(\x12R\fclockAheadMs\x12,\n" +
+	"\x12session_timeout_ms\x18\v \x01(\x03R\x10sessionTimeoutMs\"\xdd\x02\n" +
 	"\x0fSessionResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x03R\bsequence\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12 \n" +
@@ -1766,7 +1786,8 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x10should_shut_down\x18\x05 \x01(\bR\x0eshouldShutDown\x12)\n" +
 	"\x10controller_epoch\x18\x06 \x01(\x03R\x0fcontrollerEpoch\x12'\n" +
 	"\x0fmetadata_offset\x18\a \x01(\x03R\x0emetadataOffset\x12\x17\n" +
-	"\atime_ms\x18\b \x01(\x03R\x06timeMs\"\x97\x01\n" +
+	"\atime_ms\x18\b \x01(\x03R\x06timeMs\x12,\n" +
+	"\x12session_timeout_ms\x18\t \x01(\x03R\x10sessionTimeoutMs\"\x97\x01\n" +
 	"\x16AlterPartitionsRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12=\n" +

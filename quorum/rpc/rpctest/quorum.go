@@ -31,7 +31,7 @@ type Options struct {
 	Nodes int
 	// Depth is the number of entries in flight.
 	Depth int
-	// SessionTimeout of brokers, 9 s by default.
+	// SessionTimeout of brokers, 2 s by default.
 	SessionTimeout time.Duration
 	// Feed bounds the feed of every node.
 	Feed feed.Options

@@ -17,6 +17,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -25,7 +26,7 @@ const (
 	// patience ends a start that has not finished.
 	patience = 30 * time.Second
 	// heartbeatInterval and retryDelay are those of brokerd.
-	heartbeatInterval = 1500 * time.Millisecond
+	heartbeatInterval = controller.DefaultSessionTimeout / 6
 	retryDelay        = 50 * time.Millisecond
 )
 
@@ -114,7 +115,10 @@ func (b *broker) runSession(ctx context.Context) error {
 	}
 	defer session.Close()
 	for sequence := int64(1); ; sequence++ {
-		if err := session.Send(&controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: b.epoch, MetadataOffset: b.epoch, Sequence: sequence}); err != nil {
+		if err := session.Send(&controllerv1.SessionRequest{
+			BrokerId: b.id, BrokerEpoch: b.epoch, MetadataOffset: b.epoch, Sequence: sequence,
+			SessionTimeoutMs: controller.DefaultSessionTimeout.Milliseconds(),
+		}); err != nil {
 			return err
 		}
 		resp, err := session.Recv()

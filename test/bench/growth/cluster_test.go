@@ -51,8 +51,8 @@ type cluster struct {
 
 // startCluster starts the processes, creates the partitions and writes their records.
 func startCluster(t *testing.T, results *column) *cluster {
-	// Leaders move back only when a measurement asks for that. The session timeout is that of production.
-	options := harness.Options{Set: []string{"auto.leader.rebalance.enable=false", "broker.session.timeout.ms=9000"}}
+	// Leaders move back only when a measurement asks for that.
+	options := harness.Options{Set: []string{"auto.leader.rebalance.enable=false"}}
 	c := &cluster{Cluster: harness.Start(t, options), t: t, results: results, peaks: map[string]int64{}}
 	t.Cleanup(c.CrashAll) // a clean stop would only take time
 	for _, n := range c.Nodes() {

@@ -56,6 +56,10 @@ func TestGrowth(t *testing.T) {
 				for _, run := range selected {
 					run(c)
 				}
+				// The measurements stop and kill brokers, and neither waits for a timeout.
+				for _, line := range c.ExpiredSessions() {
+					t.Errorf("a broker missed its heartbeats: %s", line)
+				}
 			})
 		}
 	}
