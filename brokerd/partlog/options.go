@@ -148,4 +148,7 @@ type RetentionPolicy struct {
 	AheadMax time.Duration
 	// UpTo is the high watermark. Records at or above it are never deleted.
 	UpTo int64
+	// Deleted, if not nil, receives the start offsets before and after a deletion, also one that failed halfway. bySize is
+	// true if Age alone would have deleted less. It must not block.
+	Deleted func(from, to int64, bySize bool)
 }

@@ -58,7 +58,7 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 		return 0, err
 	}
 	v, end := l.view.Load(), l.end.Load()
-	n, err := l.expired(v, policy, now)
+	n, bySize, err := l.expired(v, policy, now)
 	if err != nil {
 		return 0, fmt.Errorf("apply retention to %s: %w", l.dir, err)
 	}
@@ -78,7 +78,11 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 	if invariants.Enabled {
 		l.assertDeletable(n, policy)
 	}
-	if deleted, err = l.deleteOldest(n); err != nil || full == nil {
+	deleted, err = l.deleteOldest(n)
+	if policy.Deleted != nil {
+		policy.Deleted(v.start, l.StartOffset(), bySize)
+	}
+	if err != nil || full == nil {
 		return deleted, err
 	}
 	return deleted, unlessNoSpace(l.checkpoint(now))
@@ -91,8 +95,8 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 // 120 MB, only the first is deleted. Deleting the second would leave less than the limit.
 //
 // The first segment that must stay ends the search, even if a later one has older timestamps. A log has no gaps (I16).
-func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, error) {
-	gone := 0
+// bySize is true if the age alone would have kept one of the segments.
+func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (gone int, bySize bool, _ error) {
 	excess := int64(-1)
 	if policy.Bytes >= 0 {
 		excess = l.SizeBytes() - policy.Bytes
@@ -104,22 +108,22 @@ func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, erro
 		}
 		size := s.size.Load()
 		if size == 0 && active || end > max(policy.UpTo, v.start) {
-			return gone, nil
+			return gone, bySize, nil
 		}
 		old, vacant, err := s.expired(policy, now)
 		if err != nil {
-			return 0, err
+			return 0, false, err
 		}
 		tooMuch := policy.Bytes >= 0 && excess >= size
 		switch {
 		case old, tooMuch, end <= v.start:
-			gone = i + 1
+			gone, bySize = i+1, bySize || !old && !vacant && end > v.start
 		case !vacant:
-			return gone, nil
+			return gone, bySize, nil
 		}
 		excess -= size
 	}
-	return gone, nil
+	return gone, bySize, nil
 }
 
 // rollExpired seals an expired active segment and returns how many segments can be deleted. v and end are the state

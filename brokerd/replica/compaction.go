@@ -105,7 +105,8 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 		}
 		m.counters.cleanings.Add(1)
 		m.counters.bytesCleaned.Add(done.BytesBefore - done.BytesAfter)
-		m.logger.Debug("log compacted", "partition", p.name(), "offset", done.UpTo, "bytes_before", done.BytesBefore, "bytes_after", done.BytesAfter)
+		m.logger.Info("log compacted", "partition", p.name(), "first_offset", p.log.StartOffset(), "last_offset", done.UpTo-1,
+			"rule", "cleanup.policy=compact", "bytes_before", done.BytesBefore, "bytes_after", done.BytesAfter)
 	}
 }
 

@@ -104,9 +104,11 @@ func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
 	if err != nil {
 		return startMoved{}, err
 	}
+	from := p.log.StartOffset()
 	if err := p.log.SetStartOffset(moved.to); err != nil {
 		return startMoved{}, p.deleteFailed(err)
 	}
+	p.logDeleted(from, moved.to, "DeleteRecords request")
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logStartAdvanced()

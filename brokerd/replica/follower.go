@@ -191,12 +191,14 @@ func (p *Partition) handleOutOfRange(c fetchedData, high int64) (truncation, err
 
 // followStart advances the log start offset to start. It writes to disk, so the caller must hold roleLock and not mu.
 func (p *Partition) followStart(start int64) error {
-	if start <= p.log.StartOffset() {
+	from := p.log.StartOffset()
+	if start <= from {
 		return nil
 	}
 	if err := p.log.SetStartOffset(start); err != nil {
 		return p.followerLogError(err)
 	}
+	p.logDeleted(from, start, "the leader has deleted them")
 	return nil
 }
 

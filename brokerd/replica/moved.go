@@ -58,10 +58,9 @@ func (m *Manager) purgeMoved(d *directory, now time.Time) (deleted bool, err err
 		case needsRelief && age >= movedAgeMin && m.mayDelete() && s.isSpare(m.image.Load(), name.ID):
 			d.moved.Delete(name)
 			end := m.removals.begin()
-			failed := d.strays.Remove(name)
+			failed := d.strays.Discard(name, "the partition has moved, and the disk is 80 % full")
 			end()
 			if err = errors.Join(err, failed); failed == nil {
-				m.logger.Info("stray replica deleted", "stray", name, "age", age.Round(time.Minute), "reason", "the partition has moved, and the disk is 80 % full")
 				deleted = true
 			}
 		}

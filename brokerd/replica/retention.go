@@ -75,8 +75,17 @@ func (p *Partition) retain(now time.Time, trusted bool) error {
 	if trusted {
 		policy.Bytes, policy.Age = limits.bytes, limits.age
 	}
-	start := p.log.StartOffset()
-	if _, err := p.log.Retain(policy, now); err != nil {
+	var from, to int64
+	var rule string
+	policy.Deleted = func(first, next int64, bySize bool) {
+		from, to, rule = first, next, fmt.Sprint("retention.ms=", limits.age.Milliseconds())
+		if bySize {
+			rule = fmt.Sprint("retention.bytes=", limits.bytes)
+		}
+	}
+	_, err := p.log.Retain(policy, now)
+	p.logDeleted(from, to, rule)
+	if err != nil {
 		if errors.Is(err, partlog.ErrStorage) {
 			err = fmt.Errorf("%w: %w", ErrStorage, err)
 			p.mu.Lock()
@@ -85,10 +94,18 @@ func (p *Partition) retain(now time.Time, trusted bool) error {
 		}
 		return fmt.Errorf("apply retention to %s: %w", p.name(), err)
 	}
-	if p.log.StartOffset() != start {
+	if to > from {
 		p.mu.Lock()
 		p.logStartAdvanced()
 		p.mu.Unlock()
 	}
 	return nil
+}
+
+// logDeleted logs that the records in [from, to) are gone, if there are any. The line has no rate limit, because it may
+// be the only trace of them.
+func (p *Partition) logDeleted(from, to int64, rule string) {
+	if to > from && p.logger != nil {
+		p.logger.Info("records deleted", "partition", p.name(), "first_offset", from, "last_offset", to-1, "rule", rule)
+	}
 }

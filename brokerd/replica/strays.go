@@ -108,7 +108,7 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 	to, err := d.strays.Put(id, stray.Removal{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
 	if disk.IsFull(err) && img.Confirmed() && m.cfg.StrayFreeBytesMin >= 0 {
 		// The next purge would delete the stray anyway.
-		m.logger.Warn("deleting an unassigned replica: the disk is too full to move it to stray/", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition)
+		m.logger.Warn("deleting an unassigned replica", stray.DeletionFields(d.strays.PartitionDir(id), topic.Name, id, "the disk is too full to move it to stray/")...)
 		m.logIfError("cannot delete an unassigned replica", d.strays.Delete(id))
 		return
 	}

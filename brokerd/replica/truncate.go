@@ -55,12 +55,14 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 
 // restartAt deletes all records and continues with an empty log at offset.
 func (p *Partition) restartAt(offset int64) error {
+	from, to := p.log.StartOffset(), p.log.EndOffset()
 	switch err := p.log.TruncateFullyAndStartAt(offset); {
 	case !errors.Is(err, partlog.ErrStorage) && (errors.Is(err, partlog.ErrNoSpace) || outOfFiles(err)):
 		return fmt.Errorf("reset the log of %s to offset %d: %w", p.name(), offset, p.dir.noteFull(err)) // it has no files yet
 	case err != nil:
 		return fmt.Errorf("reset the log of %s to offset %d: %w: %w", p.name(), offset, ErrStorage, err)
 	}
+	p.logDeleted(from, to, "the log is copied again from the leader")
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.follower != nil {

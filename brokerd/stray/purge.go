@@ -1,6 +1,7 @@
 package stray
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -52,18 +55,42 @@ func (s *Store) purgeReplicas(p Policy) error {
 		if why == "" {
 			continue
 		}
-		if err := s.Remove(st.Name); err != nil {
+		if err := s.Discard(st.Name, why); err != nil {
 			return err
 		}
-		s.logger.Info("stray replica deleted", "stray", st.Name, "topic", st.Topic.Name, "age", p.Now.Sub(st.Counted).Round(time.Minute), "reason", why)
 	}
 	return nil
+}
+
+// Discard is like Remove, and logs the records and the rule that deletes them.
+func (s *Store) Discard(n Name, rule string) error {
+	i, _ := s.infoOf(n)
+	fields := DeletionFields(s.path(n.String()), i.topic.Name, n.ID, rule)
+	err := s.Remove(n)
+	if err == nil {
+		s.logger.Info("stray replica deleted", fields...)
+	}
+	return err
+}
+
+// DeletionFields describes the closed log in dir for the line that reports its deletion. topic may be empty.
+func DeletionFields(dir, topic string, id fsm.PartitionID, rule string) []any {
+	name := logName(topic, id)
+	log, err := partlog.Inspect(nil, dir)
+	if err != nil {
+		return []any{"partition", name, "offsets_unknown", err, "rule", rule, "path", dir}
+	}
+	return []any{"partition", name, "first_offset", log.StartOffset, "last_offset", log.EndOffset - 1, "rule", rule, "path", dir}
+}
+
+func logName(topic string, id fsm.PartitionID) string {
+	return fmt.Sprintf("%s-%d", cmp.Or(topic, id.Topic.String()), id.Partition)
 }
 
 // due returns the reason to purge a stray, or "" to keep it.
 func (p Policy) due(st Stray) (string, error) {
 	if p.Age > 0 && p.Now.Sub(st.Counted) >= p.Age {
-		return "age", nil
+		return fmt.Sprint("log.stray.retention.ms=", p.Age.Milliseconds()), nil
 	}
 	if p.FreeBytesMin <= 0 {
 		return "", nil

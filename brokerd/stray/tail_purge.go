@@ -62,7 +62,8 @@ func (s *Store) purgeTail(p Policy, t Tail) error {
 	if err := s.RemoveTail(t); err != nil {
 		return err
 	}
-	s.logger.Info("truncated records deleted", "path", t.Path, "topic", t.Topic, "given_up", t.GivenUp, "reason", why)
+	s.logger.Info("truncated records deleted", "partition", logName(t.Topic, t.ID), "first_offset", t.First, "last_offset", t.Last,
+		"rule", why, "path", t.Path, "given_up", t.GivenUp)
 	return nil
 }
 
