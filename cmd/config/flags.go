@@ -12,6 +12,7 @@ import (
 // Flags are the flags of a command that starts or checks a node.
 type Flags struct {
 	set       *pflag.FlagSet
+	role      Role
 	files     []string
 	settings  []string
 	shortcuts []shortcut
@@ -25,7 +26,7 @@ type shortcut struct {
 
 // AddFlags adds --config, --set and the shortcuts of a role to the flags of a command.
 func AddFlags(set *pflag.FlagSet, role Role) *Flags {
-	f := &Flags{set: set}
+	f := &Flags{set: set, role: role}
 	set.StringArrayVarP(&f.files, "config", "c", nil, "configuration `FILE`: Kafka's .properties, or YAML with the same keys (repeatable; a later file takes precedence)")
 	set.StringArrayVar(&f.settings, "set", nil, "set a config key, as `KEY=VALUE` (repeatable)")
 	f.add("node-id", "node.id", "unique `ID` of this node")
@@ -57,7 +58,11 @@ func acceptData(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 }
 
 func (f *Flags) add(flag, key, usage string) {
-	value := f.set.String(flag, "", usage+" ("+key+")")
+	about := key
+	if value := keysByName[key].defaultFor(f.role); value != "" {
+		about += "; default " + value
+	}
+	value := f.set.String(flag, "", usage+" ("+about+")")
 	f.shortcuts = append(f.shortcuts, shortcut{flag: flag, key: key, value: value})
 }
 

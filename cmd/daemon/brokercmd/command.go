@@ -35,8 +35,12 @@ import (
 // Command returns the command brokerd. Its errors carry exit codes.
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:           "brokerd",
-		Short:         "Run one broker",
+		Use:   "brokerd",
+		Short: "Run one broker",
+		Long: `Run one broker. It needs an id, a data directory and the addresses of the quorum, which it joins by
+itself. Brokers on one machine each need their own --listeners and --admin.`,
+		Example: `  skiff brokerd --node-id 1 --data-dir b1 --controllers 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
+  skiff brokerd --config broker.properties`,
 		Args:          cobra.NoArgs,
 		Version:       daemon.Version(),
 		SilenceErrors: true,

@@ -30,8 +30,14 @@ import (
 // Command returns the command quorumd. Its errors carry exit codes.
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:           "quorumd",
-		Short:         "Run one quorum node",
+		Use:   "quorumd",
+		Short: "Run one quorum node",
+		Long: `Run one quorum node. It needs an id and a data directory. New nodes wait until "skiff quorum init"
+forms a quorum of them. Nodes on one machine each need their own --listeners and --admin.`,
+		Example: `  skiff quorumd --node-id 101 --data-dir c1 --listeners CONTROLLER://127.0.0.1:7101 --admin= &
+  skiff quorumd --node-id 102 --data-dir c2 --listeners CONTROLLER://127.0.0.1:7102 --admin= &
+  skiff quorumd --node-id 103 --data-dir c3 --listeners CONTROLLER://127.0.0.1:7103 --admin= &
+  skiff quorum init --voters 101@127.0.0.1:7101,102@127.0.0.1:7102,103@127.0.0.1:7103`,
 		Args:          cobra.NoArgs,
 		Version:       daemon.Version(),
 		SilenceErrors: true,
