@@ -25,7 +25,7 @@ func (c *Cluster) DestroyQuorum() {
 // advanced.
 func (c *Cluster) Restore(img *fsm.Image, witnesses ...*fsm.Image) bootstrap.Restored {
 	c.t.Helper()
-	r := bootstrap.Restoration{Image: img, Replace: true}
+	r := bootstrap.Restoration{Image: img, Replace: true, GoBack: true}
 	for _, w := range witnesses {
 		r.Witnesses = append(r.Witnesses, recovery.FromImage("witness", recovery.NoBroker, w))
 	}

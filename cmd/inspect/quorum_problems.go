@@ -261,7 +261,7 @@ func (s Quorum) level(known *Node) int32 {
 func (s Quorum) notes() []string {
 	notes := []string{}
 	if s.Unconfirmed() {
-		notes = append(notes, "topics and configs cannot change until you run `skiff quorum confirm`")
+		notes = append(notes, "only configs can be changed until you run `skiff quorum confirm`")
 	}
 	if known := s.reference(); known != nil && s.level(known) < fsm.NewestLevel {
 		notes = append(notes, fmt.Sprintf("the cluster is at %[1]s %[2]d; when every node is upgraded, run `skiff feature upgrade %[1]s=%[3]d --dry-run`",

@@ -32,7 +32,7 @@ type Options struct {
 	TLS *tlsfiles.Store
 	// NewCluster lets Init proceed although brokers or quorum nodes of an existing cluster are connecting to the voters.
 	NewCluster bool
-	// WatchForBrokers makes Init wait for such brokers until a voter has been running for BrokerWatch.
+	// WatchForBrokers makes Init and Restore wait for such brokers until a voter has been running for BrokerWatch.
 	WatchForBrokers bool
 	// KnownBrokers lists such brokers that the caller has found itself, by broker id and cluster id.
 	KnownBrokers []*quorumv1.BrokerPosition
@@ -103,7 +103,10 @@ func (f *flow) run(ctx context.Context, dryRun bool) error {
 		f.result.AlreadyInitialised = true
 		return nil
 	}
-	if err := f.refuseIfRunning(ctx); err != nil || dryRun {
+	if err := f.refuseIfRunning(ctx); err != nil {
+		return err
+	}
+	if err := f.refuseIfNewer(ctx); err != nil || dryRun {
 		return err
 	}
 	for _, step := range []func(context.Context) error{f.refuseIfBrokersWait, f.stageAll, f.prepareAll, f.refuseIfRunning, f.commitAll} {
@@ -145,6 +148,9 @@ type flow struct {
 	addresses []string
 	// brokersNotAsked holds the ids in the last warning of askBrokers.
 	brokersNotAsked []int32
+	// oldMembers and brokersRunning hold the addresses and the ids of those that have responded.
+	oldMembers     []string
+	brokersRunning []int32
 }
 
 func newFlow(voters []Voter, opts Options) *flow {

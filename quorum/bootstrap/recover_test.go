@@ -182,7 +182,7 @@ func TestRestoreCanEndAWorkingQuorumOnRequest(t *testing.T) {
 		c.Start(c.Nodes[0])
 		time.Sleep(15 * time.Second)
 		c.Await("an active controller", func() bool { return c.Active() != nil })
-		r := bootstrap.Restoration{Image: c.Active().Image(), Replace: true, EndRunning: true}
+		r := bootstrap.Restoration{Image: c.Active().Image(), Replace: true, EndRunning: true, GoBack: true}
 		done, err := bootstrap.Restore(t.Context(), c.Voters()[:1], r, c.BootstrapOptions())
 		if err != nil {
 			t.Fatal(err)

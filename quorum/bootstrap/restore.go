@@ -30,6 +30,8 @@ type Restoration struct {
 	AskBroker AskBroker
 	// EndRunning allows the restore even if a majority of the old quorum is running.
 	EndRunning bool
+	// GoBack allows the restore even if a broker, a node or a witness has newer metadata.
+	GoBack bool
 	// DryRun computes the result without changing any node.
 	DryRun bool
 }
@@ -41,6 +43,8 @@ type Restored struct {
 	Before, After *fsm.Image
 	// Running lists the running nodes of the old quorum, which the restore stops permanently.
 	Running []int32
+	// Newer describes the newer copies of the metadata that GoBack drops.
+	Newer []string
 }
 
 // ErrRestoration is returned when the inputs of a restore contradict each other.
@@ -64,7 +68,7 @@ func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (
 		f.addAddresses(w.Controllers...)
 	}
 	err = f.run(ctx, r.DryRun)
-	return Restored{Result: f.result, Before: r.Image, After: f.restore.image, Running: f.restore.running}, err
+	return Restored{Result: f.result, Before: r.Image, After: f.restore.image, Running: f.restore.running, Newer: f.restore.newer}, err
 }
 
 // restoreState is the restore-specific state of a flow.
@@ -77,6 +81,7 @@ type restoreState struct {
 	snapshot *quorumv1.PlanSnapshot
 	// running lists the old quorum's nodes if a majority of them is running.
 	running []int32
+	newer   []string // see Restored.Newer
 	// inPlace is true for a recovery, in which voters may be members of the old quorum.
 	inPlace bool
 }

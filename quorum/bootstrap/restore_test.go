@@ -161,7 +161,7 @@ func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
 		img := lost(t)
-		done, err := restoreWith(t, c, bootstrap.Restoration{Image: img, Replace: true, Witnesses: []recovery.Witness{
+		done, err := restoreWith(t, c, bootstrap.Restoration{Image: img, Replace: true, GoBack: true, Witnesses: []recovery.Witness{
 			{Name: "a", ClusterID: img.ClusterID(), Lineage: fsm.LineageID{Number: 4, UUID: fsm.UUID{8}}, Reached: recovery.Position{Next: 10, Epoch: 1 << 40}},
 			{Name: "b", ClusterID: img.ClusterID(), Lineage: img.Lineage().ID, Reached: recovery.Position{Next: 1 << 50, Epoch: 5}},
 		}}, bootstrap.Options{})
@@ -205,7 +205,7 @@ func TestARestoreTakesThePlaceOfAnEarlierOne(t *testing.T) {
 			var earlier []recovery.Witness
 			for range 3 {
 				c := quorumtest.Start(t, 1, nil)
-				r := bootstrap.Restoration{Image: img, Replace: replace, Witnesses: earlier}
+				r := bootstrap.Restoration{Image: img, Replace: replace, GoBack: true, Witnesses: earlier}
 				done, err := restoreWith(t, c, r, bootstrap.Options{})
 				if err != nil {
 					t.Fatal(err)
@@ -312,7 +312,7 @@ func TestRestoreSparesARunningQuorum(t *testing.T) {
 		restore := func(r bootstrap.Restoration) (bootstrap.Restored, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
-			r.Image, r.Replace = img, true
+			r.Image, r.Replace, r.GoBack = img, true, true // an election may have followed the snapshot
 			return bootstrap.Restore(ctx, only, r, bootstrap.Options{Dial: c.Net.Host("tool").Dial})
 		}
 		for _, dryRun := range []bool{true, false} {
@@ -345,4 +345,39 @@ func TestInitNamesADiskThatWasLostAfterARestore(t *testing.T) {
 		_, err := initWith(t, c, c.Voters(), bootstrap.Options{})
 		wantRefused(t, err, "wiped or replaced")
 	})
+}
+
+func TestRestoreDropsNewerMetadataOnlyOnPurpose(t *testing.T) {
+	t.Parallel()
+	img := lost(t)
+	own, next := img.Lineage().ID, img.NextOffset()
+	witness := func(lineage fsm.LineageID, next int64) bootstrap.Restoration {
+		return bootstrap.Restoration{Witnesses: []recovery.Witness{{Name: "w", ClusterID: img.ClusterID(), Lineage: lineage, Reached: recovery.Position{Next: next}}}}
+	}
+	brokers := func(err error) bootstrap.Restoration {
+		return bootstrap.Restoration{AskBroker: func(context.Context, string, *fsm.Broker) (int32, error) { return -1, err }}
+	}
+	for name, tt := range map[string]struct {
+		r       bootstrap.Restoration
+		refused bool
+	}{
+		"the same offset":            {witness(own, next), false},
+		"one more record":            {witness(own, next+1), true},
+		"a later restore":            {witness(fsm.LineageID{Number: 2, UUID: fsm.UUID{8}}, 1), true},
+		"brokers that do not report": {brokers(nil), true},
+		"brokers that are down":      {brokers(errors.New("connection refused")), false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, r := quorumtest.Start(t, 1, nil), tt.r
+			r.Image, r.Replace = img, true
+			_, err := restoreWith(t, c, r, bootstrap.Options{WatchForBrokers: true})
+			if errors.Is(err, bootstrap.ErrNewerMetadata) != tt.refused || c.Nodes[0].Status().Formatted == tt.refused {
+				t.Errorf("%s: %v, want refused: %t", name, err, tt.refused)
+			}
+			r.GoBack = true
+			if _, err := restoreWith(t, c, r, bootstrap.Options{}); err != nil {
+				t.Errorf("%s, on purpose: %v", name, err)
+			}
+		})
+	}
 }

@@ -75,6 +75,7 @@ func (f *flow) running(ctx context.Context, clusterID string) (found []*quorumv1
 			}
 			found = append(found, s)
 			if recovery.IsOldMember(s, f.plan) {
+				f.oldMembers = append(f.oldMembers, n.address)
 				for _, v := range s.GetVoters() {
 					f.addAddresses(v.GetAddress())
 				}
@@ -111,6 +112,8 @@ func (f *flow) askBrokers(ctx context.Context, img *fsm.Image, ask AskBroker) (*
 				failed, lastErr = append(failed, b.ID), errs[i]
 			} else if controllers[i] >= 0 {
 				return &recovery.Sighting{ClusterID: img.ClusterID(), Broker: b.ID, Controller: controllers[i]}, nil
+			} else {
+				f.brokersRunning = append(f.brokersRunning, b.ID)
 			}
 		}
 	}

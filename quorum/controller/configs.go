@@ -29,10 +29,10 @@ const (
 //
 // The resulting configs are validated, not the single changes, so an invalid old value can be deleted. An unchanged
 // value writes no record. Kafka does write one for brokers, to make them reload their key stores.
+//
+// Configs can change before a restore is confirmed, so that the operator can raise a retention before it applies. Only
+// unclean elections cannot be turned on, because they would give up records at once (I22).
 func AlterConfigs(img *fsm.Image, env *Env, req *controllerv1.AlterConfigsRequest) Decision[*controllerv1.AlterConfigsResponse] {
-	if refused := refuseUnconfirmed(img); refused != nil {
-		return Decision[*controllerv1.AlterConfigsResponse]{Refused: refused}
-	}
 	type resource struct {
 		kind int32
 		name string
@@ -57,11 +57,18 @@ func AlterConfigs(img *fsm.Image, env *Env, req *controllerv1.AlterConfigsReques
 		times[key] = 0
 		reply.Resources = append(reply.Resources, result)
 	}
+	if refused := refuseUnconfirmed(img); refused != nil && slices.ContainsFunc(c.records, mayAllowUnclean) {
+		return Decision[*controllerv1.AlterConfigsResponse]{Refused: refused}
+	}
 	batches, refused := env.oneBatch(img, c.reason(), c.records)
 	if refused != nil {
 		return Decision[*controllerv1.AlterConfigsResponse]{Refused: refused}
 	}
 	return Decision[*controllerv1.AlterConfigsResponse]{Batches: batches, Reply: reply}
+}
+
+func mayAllowUnclean(r *metadatav1.Record) bool {
+	return r.GetConfig().GetKey() == topicconfig.UncleanLeaderElectionEnable && !strings.EqualFold(r.GetConfig().GetValue(), "false")
 }
 
 // configuring holds the state of one AlterConfigs request.

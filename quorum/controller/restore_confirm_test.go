@@ -15,6 +15,11 @@ func refusedWhile[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Res
 	return func(img *fsm.Image, env *Env) *Refusal { return decide(img, env, req).Refused }
 }
 
+func setDefault(key, value string) *controllerv1.AlterConfigsRequest {
+	change := &controllerv1.ConfigChange{Key: key, Value: &value, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET}
+	return &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: resourceBroker, Changes: []*controllerv1.ConfigChange{change}}}}
+}
+
 // Every admin RPC must be refused unless it is explicitly allowed here (I22). A new RPC fails the test until it is
 // added.
 func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
@@ -24,7 +29,7 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"ElectLeaders":       refusedWhile(ElectLeaders, &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN}),
 		"UnregisterBroker":   refusedWhile(UnregisterBroker, &controllerv1.UnregisterBrokerRequest{BrokerId: 1}),
 		"HoldBroker":         refusedWhile(HoldBroker, &controllerv1.HoldBrokerRequest{BrokerId: 1, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED}),
-		"AlterConfigs":       refusedWhile(AlterConfigs, &controllerv1.AlterConfigsRequest{}),
+		"AlterConfigs":       refusedWhile(AlterConfigs, setDefault("unclean.leader.election.enable", "true")),
 		"CreatePartitions":   refusedWhile(CreatePartitions, &controllerv1.CreatePartitionsRequest{}),
 		"AlterReassignments": refusedWhile(AlterReassignments, &controllerv1.AlterReassignmentsRequest{}),
 		"AlterClientQuotas":  refusedWhile(AlterClientQuotas, &controllerv1.AlterClientQuotasRequest{}),
@@ -73,6 +78,16 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 	for name, request := range requests {
 		if r := request(w.img, w.env); r != nil && r.Code == controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED {
 			t.Errorf("%s is refused of a confirmed lineage", name)
+		}
+	}
+}
+
+func TestConfigsCanChangeBeforeTheConfirmation(t *testing.T) {
+	w := newWorld(t)
+	w.cmdRestore(nil)
+	for key, value := range map[string]string{"log.retention.ms": "-1", "unclean.leader.election.enable": "false"} {
+		if d := AlterConfigs(w.img, w.env, setDefault(key, value)); d.Refused != nil || len(d.Batches) != 1 {
+			t.Errorf("%s=%s: %+v", key, value, d)
 		}
 	}
 }

@@ -74,6 +74,25 @@ func CheckRestore(e RestoreEvidence) (running []int32, err error) {
 		e.Plan.GetClusterId(), len(running), voters, JoinIDs(running))
 }
 
+// Newer describes the copies that have metadata which the snapshot lacks. It also returns the running brokers that are
+// not among the copies. A lineage with a lower number does not count, because an earlier restore has replaced it.
+func Newer(snapshot *fsm.Image, copies []Witness, running []int32) (newer []string, silent []int32) {
+	own, silent := snapshot.Lineage().ID, slices.Clone(running)
+	for _, w := range copies {
+		if w.ClusterID != snapshot.ClusterID() {
+			continue
+		}
+		silent = slices.DeleteFunc(silent, func(id int32) bool { return id == w.BrokerID })
+		if next := max(w.Committed.Next, w.Reached.Next); w.Lineage == own && next > snapshot.NextOffset() {
+			newer = append(newer, fmt.Sprintf("%s has offset %d", w.Name, next-1))
+		} else if w.Lineage != own && w.Lineage.Number >= own.Number {
+			newer = append(newer, fmt.Sprintf("%s has lineage %s of another restore or recovery", w.Name, w.Lineage))
+		}
+	}
+	slices.Sort(newer)
+	return slices.Compact(newer), silent
+}
+
 // IsOldMember reports whether a node belongs to a quorum other than the one that plan creates.
 func IsOldMember(s *quorumv1.StatusResponse, plan *quorumv1.Plan) bool {
 	return s.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED && !bytes.Equal(s.GetPlan().GetPlanId(), plan.GetPlanId())

@@ -28,7 +28,7 @@ func TestLargeQuorumIsRecovered(t *testing.T) {
 	file := filepath.Join(harness.NewDir(t), "large.snapshot")
 	writeLarge(t, file)
 	survivor, lost, spare := startQuorumd(t, 101), startQuorumd(t, 102), startQuorumd(t, 103)
-	run("", "snapshot", "restore", file, "--replace", "--voters", fmt.Sprintf("%s,%s", survivor, lost))
+	run("", "snapshot", "restore", file, "--replace", "--yes-go-back", "--voters", fmt.Sprintf("%s,%s", survivor, lost))
 	survivor.awaitReady()
 	lost.Kill()
 	run("reading the metadata of node 101", "quorum", "recover", "--voters", survivor.String(), "--lost", "102")

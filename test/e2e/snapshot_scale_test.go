@@ -49,7 +49,7 @@ func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 	t.Logf("%s", out)
 	node := startQuorumd(t, 101)
 	measureCommand(t, node, "snapshot", "verify", given)
-	measureCommand(t, node, "snapshot", "restore", given, "--voters", node.String(), "--replace")
+	measureCommand(t, node, "snapshot", "restore", given, "--voters", node.String(), "--replace", "--yes-go-back")
 	node.awaitReady()
 	measureCommand(t, node, "snapshot", "save", live, "--from", node.Address)
 	measureCommand(t, node, "snapshot", "verify", live)

@@ -53,7 +53,7 @@ func TestABrokerThatDeniesARestoredQuorumCanBeAdopted(t *testing.T) {
 
 	loseDisk(t, c, "c1")
 	restartWithFiles(t, c, "c1", files)
-	restore := []string{"snapshot", "restore", "--replace", "--voters", voterList(c, []string{"c1"})}
+	restore := []string{"snapshot", "restore", "--replace", "--yes-go-back", "--voters", voterList(c, []string{"c1"})}
 	awaitPrinted(t, c, "covers the certificate of node 101", append(restore, after)...)
 	awaitPrinted(t, c, "`skiff pki deny skiff://local/controller/101 --except NEW_CERTIFICATE_FILE`", append(restore, before)...)
 	harness.Eventually(t, patience, "the broker logs the way out", func() error {

@@ -195,7 +195,7 @@ func (u *rollingUpgrade) restore() {
 	for _, name := range names {
 		u.startWith(name, u.builds[name])
 	}
-	u.retry("snapshot", "restore", snapshot, "--replace", "--voters", voterList(u.Cluster, names))
+	u.retry("snapshot", "restore", snapshot, "--replace", "--yes-go-back", "--voters", voterList(u.Cluster, names))
 	u.retry("quorum", "awaiting", "--wait")
 	u.retry("quorum", "confirm")
 	u.check()

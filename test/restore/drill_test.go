@@ -61,7 +61,7 @@ func TestDrillLeavesProductionAlone(t *testing.T) {
 	lineage := save(t, production, file).Lineage().ID
 	drill, twin := emptyQuorum(t), emptyQuorum(t)
 	restore(t, drill, file)
-	restore(t, twin, file, "--replace", "--yes-end-the-running-quorum")
+	restore(t, twin, file, "--replace", "--yes-go-back", "--yes-end-the-running-quorum")
 	for _, c := range []*harness.Cluster{drill, twin} {
 		awaitLineage(t, c, "c1", lineage.UUID.String())
 	}
@@ -87,11 +87,11 @@ func TestSameFileRestoredTwice(t *testing.T) {
 	lost := save(t, first, file).Lineage().ID
 	destroyQuorum(t, first)
 	startEmpty(t, first)
-	restore(t, first, file, "--replace")
+	restore(t, first, file, "--replace", "--yes-go-back")
 	awaitLineage(t, first, "b1", lost.UUID.String())
 	followed := first.AwaitAgreement(patience).Lineage
 	second := emptyQuorum(t)
-	restore(t, second, file, "--replace", "--yes-end-the-running-quorum")
+	restore(t, second, file, "--replace", "--yes-go-back", "--yes-end-the-running-quorum")
 	awaitLineage(t, second, "c1", lost.UUID.String())
 
 	broker := first.Node("b1")

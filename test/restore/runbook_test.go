@@ -68,6 +68,12 @@ func TestRunbook(t *testing.T) {
 	for _, b := range blocks[1:] {
 		switch b.Tag {
 		case "":
+			if strings.Contains(b.Text, "--replace") { // step 4 says how to go back on purpose, which step 8 needs
+				if out, _, err := s.Run(t.Context(), b.Text); err == nil || !strings.Contains(out, "would drop newer metadata") {
+					t.Fatalf("%swas not refused: %v\n%s", b, err, out)
+				}
+				b.Text = strings.Replace(b.Text, "--replace", "--replace --yes-go-back", 1)
+			}
 			runBlock(t, s, b)
 		case "on every quorum node":
 			for _, n := range quorumNodes(c) {

@@ -65,7 +65,7 @@ func TestRestoreBringsBackEveryAcknowledgedRecord(t *testing.T) {
 	destroyQuorum(t, d.c)
 	startEmpty(t, d.c)
 	d.c.Resume("b2")
-	restore(t, d.c, file, "--replace")
+	restore(t, d.c, file, "--replace", "--yes-go-back")
 	took("restore")
 	for _, b := range []string{"b1", "b2", "b3"} {
 		awaitLineage(t, d.c, b, last.Lineage().ID.UUID.String())

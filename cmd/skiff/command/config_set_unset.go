@@ -9,10 +9,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -74,7 +76,7 @@ func configChange(verb, what string) *cobra.Command {
 				return err
 			}
 		}
-		return f.mutate(cmd, dryRun, alterConfigs(target, changes))
+		return f.mutate(cmd, dryRun, f.alterConfigs(target, changes))
 	}
 	return dryRunFlag(cmd, &dryRun)
 }
@@ -96,13 +98,16 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 }
 
 // alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
-func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mutation {
+func (f *finder) alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mutation {
 	return mutation{verb: "change configs", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.AlterConfigsRequest{
 			Context: requestContext("AlterConfigs"), ValidateOnly: true,
 			Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
 		}
 		resp, err := c.AlterConfigs(ctx, req)
+		if r := resp.GetRehearsal(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
+			r.Irreversible = append(r.Irreversible, f.deletions(ctx, r.GetRecords())...)
+		}
 		var out outcome
 		if !dryRun && err == nil {
 			for _, text := range resp.GetRehearsal().GetIrreversible() {
@@ -138,6 +143,17 @@ func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mut
 		}
 		return out, nil
 	}}
+}
+
+// deletions calls [inspect.Cluster.Deletions]. A failure must not stop the change, which may be needed to free a disk.
+func (f *finder) deletions(ctx context.Context, change []*metadatav1.Record) []string {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout/2)
+	defer cancel()
+	lines, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]string], error) { return c.Deletions(ctx, change) })
+	if err != nil {
+		return []string{"retention may delete records that could not be counted: " + err.Error()}
+	}
+	return lines
 }
 
 // warnings names the changes that are accepted but have no effect.

@@ -3,6 +3,7 @@ package command
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -19,55 +20,87 @@ type confirmResult struct {
 	DryRun   bool   `json:"dry_run"`
 	Awaiting int32  `json:"awaiting"`
 	Elected  int32  `json:"elected_without_all_reports"`
+	// Irreversible names the records that are deleted after the confirmation.
+	Irreversible []string `json:"irreversible"`
 }
 
 func (f *finder) quorumConfirm() *cobra.Command {
-	dryRun := false
+	var dryRun, yes bool
 	cmd := &cobra.Command{
 		Use: "confirm", Short: "Confirm a restore and allow metadata changes again", Args: noArgs,
 		Long: `Confirm a restore. This cannot be undone.
 
-After a restore, clients can produce and consume, but changes to topics and configs are rejected and
+After a restore, clients can produce and consume, but only configs can be changed and
 no data is deleted. That keeps a wrong snapshot from doing harm. This command ends that phase.
-Partitions that are waiting for brokers continue to wait.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
-			defer cancel()
-			c, _, err := f.quorum(ctx)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			status, listed, err := listAwaiting(ctx, c)
-			if err != nil {
-				return err
-			}
-			resp, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: listed.GetLineage(), ValidateOnly: dryRun})
-			if err != nil {
-				return advice.QuorumError("confirm", err)
-			}
-			if refused := resp.GetError(); refused != nil {
-				return exit.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())
-			}
-			value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !resp.GetAlready(), DryRun: dryRun, Awaiting: resp.GetAwaiting(), Elected: status.Elected}
-			table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}
-			table.Add(value.Lineage, value.Changed, value.Awaiting, value.Elected)
-			reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeleted(), "committed offsets")
-			reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeletedTransactions(), "transactions; check `skiff txn hanging` afterwards")
-			if !resp.GetAlready() {
-				fmt.Fprintln(cmd.ErrOrStderr(), "users, ACLs and tokens are those of the snapshot: later removals and deny ACLs are lost; check them with `skiff security review`")
-			}
-			switch {
-			case resp.GetAlready():
-				fmt.Fprintln(cmd.ErrOrStderr(), "already confirmed, nothing changed")
-			case dryRun:
-				fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run the restore is confirmed, which cannot be undone")
-			}
-			return output.Print(cmd.OutOrStdout(), f.format, value, table)
-		},
+Partitions that are waiting for brokers continue to wait.
+
+The command first names the topics in which retention or compaction will delete records. If the
+snapshot has a shorter retention than you want, raise it with "skiff config set" before you confirm.`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.confirmRestore(cmd, dryRun, yes) },
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the effect without confirming")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
 	return cmd
+}
+
+func (f *finder) confirmRestore(cmd *cobra.Command, dryRun, yes bool) error {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	c, _, err := f.quorum(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	status, listed, err := listAwaiting(ctx, c)
+	if err != nil {
+		return err
+	}
+	deletions := []string{}
+	if !status.Confirmed {
+		deletions = append(append(deletions, f.deletions(ctx, nil)...), lateRecords(status)...)
+	}
+	printWarnings(cmd.ErrOrStderr(), deletions)
+	if len(deletions) > 0 && dryRun {
+		fmt.Fprintln(cmd.ErrOrStderr(), "to keep a topic's records, change its configs before you confirm, for example with `skiff config set topic NAME retention.ms=-1`")
+	} else if len(deletions) > 0 && !yes {
+		if err := confirm(cmd, "confirm the restore, and delete these records?"); err != nil {
+			return err
+		}
+		ctx, cancel = f.withTimeout(cmd) // the prompt may have used up the time
+		defer cancel()
+	}
+	resp, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: listed.GetLineage(), ValidateOnly: dryRun})
+	if err != nil {
+		return advice.QuorumError("confirm", err)
+	}
+	if refused := resp.GetError(); refused != nil {
+		return exit.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())
+	}
+	value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !resp.GetAlready(), DryRun: dryRun, Awaiting: resp.GetAwaiting(), Elected: status.Elected, Irreversible: deletions}
+	table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}
+	table.Add(value.Lineage, value.Changed, value.Awaiting, value.Elected)
+	reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeleted(), "committed offsets")
+	reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeletedTransactions(), "transactions; check `skiff txn hanging` afterwards")
+	if !resp.GetAlready() {
+		fmt.Fprintln(cmd.ErrOrStderr(), "users, ACLs and tokens are those of the snapshot: later removals and deny ACLs are lost; check them with `skiff security review`")
+	}
+	switch {
+	case resp.GetAlready():
+		fmt.Fprintln(cmd.ErrOrStderr(), "already confirmed, nothing changed")
+	case dryRun:
+		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run the restore is confirmed, which cannot be undone")
+	}
+	return output.Print(cmd.OutOrStdout(), f.format, value, table)
+}
+
+// lateRecords names the replicas that truncate after the confirmation, because a leader was elected without them.
+func lateRecords(status awaitingStatus) (lines []string) {
+	for _, e := range status.Elections {
+		if len(e.Late) < len(e.Missing) || slices.ContainsFunc(e.Late, func(r replicaReport) bool { return r.LogEndOffset > e.LogEndOffset }) {
+			lines = append(lines, partitionText(e.Topic, e.Partition)+" gives up the records that its leader lacks: "+e.possibleLoss())
+		}
+	}
+	return lines
 }
 
 // reportInternalTopic prints that the confirmation undeletes an internal topic, unless back is nil. lost says what an

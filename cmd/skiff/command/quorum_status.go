@@ -33,7 +33,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(), status.Tolerance)
 			}
 			if status.Unconfirmed() {
-				fmt.Fprintln(cmd.ErrOrStderr(), "the restore is not confirmed: changes to topics and configs are rejected until you run `skiff quorum confirm`")
+				fmt.Fprintln(cmd.ErrOrStderr(), "the restore is not confirmed: only configs can be changed until you run `skiff quorum confirm`")
 			}
 			return status.Err()
 		},

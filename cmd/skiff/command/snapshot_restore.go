@@ -26,6 +26,7 @@ type restoring struct {
 	replace   bool
 	// endRunning allows replacing a quorum that is still running.
 	endRunning bool
+	goBack     bool
 	dryRun     bool
 	witnesses  []string
 	repairs    []string
@@ -49,8 +50,12 @@ old quorum nodes stop permanently when they reach the new ones. The restore fail
 the old quorum is running. If only one node has lost its disk, use "skiff quorum replace"
 instead.
 
-After the restore, each partition elects the replica with the most complete log. Changes to topics
-and configs are rejected until you run "skiff quorum confirm".
+Every broker has a copy of the metadata, usually a newer one. "skiff quorum recover" keeps it, and
+needs no snapshot. So --replace refuses while a broker, an old node or a witness has newer metadata.
+--yes-go-back drops it on purpose. That can delete records, for example with an earlier retention.ms.
+
+After the restore, each partition elects the replica with the most complete log. Until you run
+"skiff quorum confirm", no record is deleted, and only configs can be changed.
 
 The lost cluster may have kept running after the snapshot was saved. Pass its data directories or
 newer snapshots with --witness, so that the new quorum starts above their offsets and epochs.
@@ -58,7 +63,7 @@ newer snapshots with --witness, so that the new quorum starts above their offset
 If you restore a second time, pass a data directory of the first attempt with --witness. Otherwise
 each broker needs "skiff broker adopt".`,
 		Example: "  skiff snapshot restore nightly.snapshot --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run\n" +
-			"  skiff snapshot restore nightly.snapshot --voters 101@c1:9093,102@c2:9093,103@c3:9093 --replace --witness /var/lib/skiff/old",
+			"  skiff snapshot restore nightly.snapshot --voters 101@c1:9093,102@c2:9093,103@c3:9093 --replace --yes-go-back --witness /var/lib/skiff/old",
 		Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.stdout, r.stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
@@ -72,6 +77,7 @@ each broker needs "skiff broker adopt".`,
 	flags.StringVar(&r.clusterID, "cluster-id", "", "`ID` of the new cluster, without --replace (default: a random id)")
 	flags.BoolVar(&r.replace, "replace", false, "take over the original cluster and its brokers")
 	flags.BoolVar(&r.endRunning, "yes-end-the-running-quorum", false, "with --replace: restore even if the old quorum is still running, and stop it permanently")
+	flags.BoolVar(&r.goBack, "yes-go-back", false, "with --replace: restore even if newer metadata exists, and drop the changes since the snapshot")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "check the file and the nodes, and show the result without restoring")
 	flags.StringArrayVar(&r.witnesses, "witness", nil, "start above the offsets and epochs found in `PATH`, a data directory or snapshot of the lost cluster (repeatable)")
 	flags.StringArrayVar(&r.repairs, "repair", nil, "repair an inconsistent snapshot with this `RULE`; the error message lists the rules (repeatable)")
@@ -97,15 +103,19 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+	options.WatchForBrokers = true
 	progress.Update(output.Task{Name: "restoring"})
-	ctx, cancel := context.WithTimeout(ctx, r.f.timeout+2*askBrokerTimeout) // an unreachable broker delays both checks
+	ctx, cancel := context.WithTimeout(ctx, r.f.timeout+bootstrap.BrokerWatch+2*askBrokerTimeout) // an unreachable broker delays both checks
 	defer cancel()
 	restored, err := bootstrap.Restore(ctx, voters,
 		bootstrap.Restoration{
 			Image: img, Replace: r.replace, Witnesses: witnesses, Controllers: r.f.knownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
-			AskBroker: r.f.askBroker,
+			AskBroker: r.f.askBroker, GoBack: r.goBack,
 		},
 		options)
+	if errors.Is(err, bootstrap.ErrNewerMetadata) {
+		return exit.Refused("nothing was changed. To keep it, "+r.wayWithoutLoss(restored)+". To drop it on purpose, which can delete records, add --yes-go-back", "%v", err)
+	}
 	if err != nil {
 		return restoreError(err)
 	}
@@ -118,6 +128,25 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	}
 	progress.Clear()
 	return r.report(path, restored)
+}
+
+// wayWithoutLoss returns the step that keeps the metadata which is newer than the snapshot.
+func (r *restoring) wayWithoutLoss(refused bootstrap.Restored) string {
+	if len(refused.Running) > 0 {
+		return "restore a new snapshot of the running quorum"
+	}
+	arguments, orFile := r.voters, ""
+	if r.f.commandConfig != "" {
+		arguments += " --command-config " + r.f.commandConfig
+	}
+	for _, path := range r.witnesses {
+		if isDirectory(path) {
+			arguments += " --witness " + path
+		} else {
+			orFile = ", or restore the newest snapshot"
+		}
+	}
+	return "run `skiff quorum recover --voters " + arguments + "`" + orFile
 }
 
 // bootstrapOptions returns the options of a restore or a recovery.
@@ -285,6 +314,9 @@ func (r *restoring) irreversible(done bootstrap.Restored) []string {
 	if len(done.Running) > 0 {
 		list = append(list, fmt.Sprintf("the running quorum nodes %s stop permanently", ids(done.Running)))
 	}
+	if len(done.Newer) > 0 {
+		list = append(list, "newer metadata is dropped: "+strings.Join(done.Newer, "; "))
+	}
 	return append(list,
 		fmt.Sprintf("brokers of cluster %s join the restored quorum, and no longer accept the old one", done.ClusterID),
 		"old quorum nodes stop permanently when they reach the restored quorum",
@@ -296,7 +328,8 @@ func (r *restoring) next(bootstrap.Restored) []string {
 	at := "--controllers " + strings.Join(addressesOfVoters(r.voters), ",")
 	return []string{
 		"skiff quorum awaiting " + at + "  # shows partitions that are waiting for brokers",
-		"skiff quorum confirm " + at + "  # allows metadata changes again",
+		"skiff quorum confirm --dry-run " + at + "  # shows the records that retention will delete",
+		"skiff quorum confirm " + at + "  # allows deletions and metadata changes again",
 	}
 }
 

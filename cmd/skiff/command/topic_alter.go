@@ -41,7 +41,7 @@ func (f *finder) topicAlter() *cobra.Command {
 				return err
 			}
 			if partitions != 0 && len(changes) > 0 {
-				if err := f.validate(cmd, alterConfigs(topic, changes)); err != nil {
+				if err := f.validate(cmd, f.alterConfigs(topic, changes)); err != nil {
 					return err
 				}
 			}
@@ -53,7 +53,7 @@ func (f *finder) topicAlter() *cobra.Command {
 			if len(changes) == 0 {
 				return nil
 			}
-			return f.mutate(cmd, dryRun, alterConfigs(topic, changes))
+			return f.mutate(cmd, dryRun, f.alterConfigs(topic, changes))
 		},
 	}
 	cmd.Flags().Int32Var(&partitions, "partitions", 0, "new total number of partitions; it can only grow")
