@@ -9,9 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -59,35 +57,15 @@ func writeCleanStop(dir string, epoch int64) error {
 
 // checkLastStop sets previousEpoch and intactSince, with which the broker claims that its logs are complete.
 //
-// Both markers say only how the last process ended. If a log has lost files since then, the broker claims nothing, as
-// after a power failure. The controller then compares the logs, and does not elect this one over a complete copy.
+// Both markers say only how the last process ended. A log that has lost records since then is reported after its
+// recovery; see replica.Manager.CutsRecorded.
 func (b *Broker) checkLastStop() (err error) {
 	b.directories.distrustCopies(b.cfg.LogFS, b.logger)
 	if b.intactSince, err = b.directories.checkBootMarks(b.cfg.BootID); err != nil {
 		return err
 	}
-	if b.previousEpoch, err = b.directories.consumeCleanStops(); err != nil || b.previousEpoch < 0 && b.intactSince == unknownEpoch {
-		return err
-	}
-	var dirs []string
-	for _, d := range b.directories.online() {
-		dirs = append(dirs, d.path)
-	}
-	if names := replica.ShortenedLogs(b.cfg.LogFS, dirs, b.wasAssigned); len(names) > 0 {
-		b.logger.Warn("logs have lost committed records since the last stop; starting as after a power failure", "logs", len(names), "first", names[0])
-		b.previousEpoch = -1
-		b.intactSince, err = b.directories.checkBootMarks("") // removes the marks
-	}
+	b.previousEpoch, err = b.directories.consumeCleanStops()
 	return err
-}
-
-// wasAssigned reports whether the stored metadata gives this broker a replica of the partition, or is missing.
-func (b *Broker) wasAssigned(id fsm.PartitionID) bool {
-	if b.past == nil || b.past.ClusterID() == "" {
-		return true
-	}
-	p, ok := b.past.Partition(id)
-	return ok && slices.Contains(p.Replicas, b.cfg.NodeID)
 }
 
 // consumeCleanStops reads and removes the clean-stop markers, and returns their broker epoch. It returns -1 if the

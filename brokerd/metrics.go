@@ -75,6 +75,8 @@ var metrics = []metric{
 	counter("skiff_broker_log_compactions_total", "Completed log compactions.", func(s Status) int64 { return s.Replicas.Cleanings }),
 	counter("skiff_broker_log_compacted_bytes_total", "Bytes removed by log compaction.", func(s Status) int64 { return s.Replicas.BytesCleaned }),
 	gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", "Partitions that are no longer compacted because their log is damaged.", func(s Status) float64 { return float64(s.Replicas.Uncleanable) }),
+	gauge("skiff_broker_damaged_replicas", "Replicas in which this broker has read damage, and that it cannot copy again yet.", func(s Status) float64 { return float64(s.Replicas.Damaged) }),
+	counter("skiff_broker_replica_repairs_total", "Damaged logs that this broker has moved to stray/ to copy them again. Check the disk if it rises.", func(s Status) int64 { return s.Replicas.Repairs }),
 	counter("skiff_broker_truncations_total", "Log truncations to match a leader.", func(s Status) int64 { return s.Replicas.Truncations }),
 	gauge("skiff_broker_given_up_tails", "Ranges of records that an election gave up and that may have been acknowledged. Each counts until its file in stray/ is purged.", func(s Status) float64 { return float64(s.Replicas.GivenUp) }),
 	counter("skiff_broker_fetch_failures_total", "Failed Fetch requests from this broker to a leader.", func(s Status) int64 { return s.Replicas.FetchErrors }),

@@ -151,6 +151,9 @@ func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
 	b.storeLevel(img.Level())
 	b.server.CloseRevoked(d, img)
 	b.applyMetadata(d, img)
+	if b.applying && !b.session.state().Ready && b.replicas.CutsRecorded() {
+		b.session.update(lifecycle.Life.NowReady)
+	}
 	if b.applying && len(d.Controllers) > 0 {
 		b.client.LearnControllers(img)
 	}
@@ -178,7 +181,6 @@ func (b *Broker) applyMetadata(d *fsm.Delta, img *fsm.Image) {
 	b.applying = true
 	b.session.update(lifecycle.Life.CaughtUp)
 	b.applyWhole(img)
-	b.session.update(lifecycle.Life.NowReady)
 }
 
 // openServer starts serving clients when this process is first unfenced, as Kafka does. The server stays open even if

@@ -269,3 +269,10 @@ func overlap(a, b []int32) (int32, bool) {
 	}
 	return 0, false
 }
+
+// MayRepair reports whether a broker may replace its damaged log with a new copy. All other replicas must be in sync, so
+// that only one is repaired at a time, and they must be at least minISR.
+func (p *Partition) MayRepair(broker int32, minISR int) bool {
+	lags := func(id int32) bool { return id != broker && !slices.Contains(p.ISR, id) }
+	return p.Leader >= 0 && len(p.Replicas) > max(minISR, 1) && !slices.ContainsFunc(p.Replicas, lags)
+}

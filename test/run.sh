@@ -52,6 +52,9 @@ suite() {
 	long/blackouts) ## cut the power of all brokers CUTS=100 times on ext4 and on XFS, under transactions, compaction and moves (needs root)
 		verbose $((${CUTS:=100} + 10))m TestDurableTopicsSurviveManyBlackouts ./test/torture -blackouts "$CUTS"
 		;;
+	long/bit-flips) ## flip a random bit in a file of one broker and kill all brokers, in SEEDS=100 clusters
+		verbose $((${SEEDS:=100} + 10))m TestAFlippedBitInAnyFileLosesNothing ./test/e2e -test.parallel 4 -flip-seeds "$SEEDS"
+		;;
 	long/journal) ## crash SEEDS=100 random stories of a journal at every write, and fail each write
 		verbose $((${SEEDS:=100} + 10))m 'JournalSurvives' ./brokerd/partlog -journal-seeds "$SEEDS"
 		;;

@@ -355,6 +355,9 @@ func TestAFollowerServesWithoutTheQuorum(t *testing.T) {
 
 func TestAConsumerReadsPastAFollowersCorruptBatch(t *testing.T) {
 	inRacks(t, nil, func(c *racks) {
+		noRepair := []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("3")}}
+		_, err := kadm.NewClient(c.producer).AlterTopicConfigs(c.t.Context(), noRepair, "t")
+		wantError(c.t, "alter", err, nil)
 		files, err := filepath.Glob(filepath.Join(c.near.Dir, "partitions", "*", "*.log"))
 		if err != nil || len(files) != 1 {
 			c.t.Fatal(files, err)

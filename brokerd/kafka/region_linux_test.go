@@ -116,7 +116,7 @@ func TestSomeFetchesNeverUseSendfile(t *testing.T) {
 }
 
 // The file loses its end after the response has begun.
-func TestAReadErrorDuringSendfileTakesTheDirectoryOffline(t *testing.T) {
+func TestAShortFileDuringSendfileMakesTheReplicaDamaged(t *testing.T) {
 	ts, _, segment := newSendfileServer(t)
 	client := ts.stalledClient(t, greedyFetch(0))
 	if err := os.Truncate(segment, 200_000); err != nil {
@@ -126,10 +126,9 @@ func TestAReadErrorDuringSendfileTakesTheDirectoryOffline(t *testing.T) {
 	if _, err := got.ReadFrom(client); err != nil || got.Len() > 201_000 {
 		t.Fatalf("got %d bytes and then %v, want the connection to end with the file", got.Len(), err)
 	}
-	if err := ts.manager().LogDirs(func(string, int32) bool { return false })[0].Err; err == nil {
-		t.Error("the directory is still online")
+	if s := ts.manager().Stats(); s.Damaged != 1 || s.DirectoriesOffline != 0 {
+		t.Errorf("%d damaged replicas and %d offline directories, want 1 and 0", s.Damaged, s.DirectoriesOffline)
 	}
-	<-ts.manager().Failures()
 	if code := ask[*kmsg.FetchResponse](t, ts, greedyFetch(0), 12).Topics[0].Partitions[0].ErrorCode; code != kerr.KafkaStorageError.Code {
 		t.Errorf("the next fetch gets error %d", code)
 	}

@@ -33,10 +33,19 @@ func parseHeader(b []byte) (recordbatch.Header, error) {
 
 // checkCRC verifies the checksum of the batch at the start of b, which has header h.
 func checkCRC(h recordbatch.Header, b []byte) error {
-	if got := crc32.Checksum(b[recordbatch.ChecksumStart:h.Size()], castagnoli); got != h.CRC {
-		return fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorruptBatch, got, h.CRC)
+	return compareCRC(h, crc32.Checksum(b[recordbatch.ChecksumStart:h.Size()], castagnoli))
+}
+
+func compareCRC(h recordbatch.Header, got uint32) error {
+	if got != h.CRC {
+		return fmt.Errorf("%w: offsets %d to %d have checksum %08x, header says %08x", ErrCorruptBatch, h.BaseOffset, h.LastOffset(), got, h.CRC)
 	}
 	return nil
+}
+
+// mayBeMarker reports whether a batch is a marker, or was one before damage changed an attribute.
+func mayBeMarker(h recordbatch.Header) bool {
+	return h.IsMarker() || h.Size() == recordbatch.MarkerBytes && h.BaseSequence < 0 && (h.IsControl() || h.IsTransactional())
 }
 
 // isPlaceholder reports whether the batch only covers offsets whose records were removed by compaction.

@@ -101,7 +101,7 @@ func (s *segment) firstTimestamp() (int64, error) {
 		first = h.MaxTimestamp
 		return first == noTimestamp, nil
 	})
-	return first, err
+	return first, s.opts.suspect(s.base, err)
 }
 
 // sealed returns all segments except the active one.
@@ -321,15 +321,15 @@ func (c *compaction) visit(s *segment, from int64, visitor func(h recordbatch.He
 		for next := s.base; next < c.endOf(s); {
 			h, err := w.header()
 			if err != nil {
-				return fmt.Errorf("%w: at offset %d: %w", ErrCorruptBatch, next, err)
+				return s.opts.suspect(next, fmt.Errorf("%w: at offset %d: %w", ErrCorruptBatch, next, err))
 			}
-			if h.BaseOffset != next {
-				return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.BaseOffset, next)
+			if err := c.v.checkPosition(h, next); err != nil {
+				return s.opts.suspect(next, err)
 			}
 			next = h.NextOffset()
 			if next > from {
 				if err := c.read(file, w.position, h); err != nil {
-					return err
+					return s.opts.suspect(h.BaseOffset, err)
 				}
 				if more, err := visitor(h, c.batch); err != nil || !more {
 					return err

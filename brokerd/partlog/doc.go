@@ -52,6 +52,8 @@
 //	cleaning              the end of an unfinished compaction                   compact_floor.go
 //	journal-ID-SERIAL     the journal may have records that the segments lack   journal_mark.go
 //	complete              the log has every record that was confirmed           complete.go
+//	cut                   recovery has cut the log, and it must not be elected  damage.go
+//	damaged               an offset that cannot be read                         damage.go
 //	000.log               a sealed segment with offsets 0 to 499                segment.go
 //	000.index             offset -> file position                               index.go
 //	000.timeindex         timestamp -> offset                                   index.go

@@ -69,18 +69,17 @@ type index struct {
 // noEntries is the index of every segment that is smaller than one interval.
 var noEntries = &index{}
 
-// floorOffset returns the position of the last entry that is at or before the relative offset, and below the position
-// limit. It returns 0 if no such entry exists.
-func floorOffset(n int, at func(i int) (relative, position uint32), relative, limit int64) int64 {
+// floorOffset returns the last entry that is at or before the relative offset, and below the position limit, without its
+// timestamp. It returns the start of the segment if no such entry exists.
+func floorOffset(n int, at func(i int) (relative, position uint32), relative, limit int64) (e indexEntry) {
 	above := sort.Search(n, func(i int) bool { r, position := at(i); return int64(r) > relative || int64(position) >= limit })
-	if above == 0 {
-		return 0
+	if above > 0 {
+		e.relative, e.position = at(above - 1)
 	}
-	_, position := at(above - 1)
-	return int64(position)
+	return e
 }
 
-func (x *index) seekOffset(relative, limit int64) int64 {
+func (x *index) seekOffset(relative, limit int64) indexEntry {
 	return floorOffset(len(x.entries), func(i int) (uint32, uint32) {
 		return x.entries[i].relative, x.entries[i].position
 	}, relative, limit)
@@ -210,20 +209,20 @@ func (b *indexBuilder) add(h recordbatch.Header, position int64) {
 }
 
 // seekOffset is like index.seekOffset, but searches the file. Old segments therefore need no memory for their index.
-func (f *indexFiles) seekOffset(relative, limit int64) (position int64, err error) {
+func (f *indexFiles) seekOffset(relative, limit int64) (at indexEntry, err error) {
 	file, err := f.offsets.acquire()
 	if err != nil {
-		return 0, err
+		return at, err
 	}
 	defer f.offsets.release()
 	var b [indexEntryBytes]byte
-	position = floorOffset(f.entries, func(i int) (uint32, uint32) {
+	at = floorOffset(f.entries, func(i int) (uint32, uint32) {
 		if e := readFull(file, b[:], disk.SealBytes+indexHeadBytes+int64(i)*indexEntryBytes); e != nil {
 			err = e
 		}
 		return binary.BigEndian.Uint32(b[:]), binary.BigEndian.Uint32(b[4:])
 	}, relative, limit)
-	return position, err
+	return at, err
 }
 
 // seekTime is like index.seekTime, but searches the file and returns a relative offset.

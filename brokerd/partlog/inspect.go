@@ -20,8 +20,6 @@ type Summary struct {
 	GreatestEpoch int32
 	// Clean is true if the log was closed cleanly.
 	Clean bool
-	// Shortened is true if a segment that partition.meta relies on is missing or too short. A crash cannot cause that.
-	Shortened bool
 	// SizeBytes is the size of all segments.
 	SizeBytes int64
 }
@@ -69,9 +67,6 @@ func inspect(fsys FS, dir string) (Summary, error) {
 	if s.Clean = m.clean && m.activeBase == active && m.activeSize == activeSize; s.Clean {
 		s.EndOffset = m.end
 	}
-	// On a full disk, an empty last segment has no file.
-	lostEnd := m.clean && m.activeSize > 0 && (active < m.activeBase || active == m.activeBase && activeSize < m.activeSize)
-	s.Shortened = m.recoveryPoint > m.start && (len(bases) == 0 || bases[0] > m.start || lostEnd)
 	s.LastEpoch = epochs.lastRecord(s.StartOffset, s.EndOffset)
 	if latest, ok := epochs.latest(); ok {
 		s.GreatestEpoch = latest.epoch

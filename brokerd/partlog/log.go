@@ -59,6 +59,8 @@ type Log struct {
 	unmarkable atomic.Bool
 	// complete is Complete. It changes only under disk.
 	complete atomic.Bool
+	// wasCut is Cut.
+	wasCut atomic.Bool
 
 	// mark is nil unless the log may use a journal. It changes only under both disk and writer.
 	mark atomic.Pointer[journalMark]

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/skiffmq/skiff/internal/disk"
@@ -30,6 +31,7 @@ func Open(dir string, opts Options) (*Log, error) {
 	} else if err := l.load(names); err != nil {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
+	l.opts.SaveTail = nil // frees its memory
 	return l, nil
 }
 
@@ -48,6 +50,8 @@ func (l *Log) prepareDir() ([]string, error) {
 		switch {
 		case strings.HasSuffix(name, tmpSuffix):
 			err = removeFile(fsys, filepath.Join(l.dir, name))
+		case name == cutName:
+			l.wasCut.Store(true)
 		case name == removingName:
 			err = finishRemoval(fsys, l.dir)
 		case IsJournalMark(name):
@@ -90,6 +94,9 @@ func (l *Log) load(names []string) error {
 	}
 	if err == nil {
 		err = l.lowerCleanedOffset(l.next)
+	}
+	if err == nil && slices.Contains(names, DamagedName) {
+		err = l.loadDamage()
 	}
 	if err == nil && l.opts.Flush == FlushBatch {
 		// After a process crash, the last batches may be only in the page cache.

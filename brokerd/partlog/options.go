@@ -57,6 +57,13 @@ type Options struct {
 	Files *FileBudget
 	// Journal is the journal of the log directory. Open uses it to check that the log's entries were replayed.
 	Journal *Journal
+	// Suspect, if not nil, is called when a scan meets an invalid batch. It must not block. A concurrent truncation can be
+	// the cause, so the caller checks the offset with Log.Verify.
+	Suspect func(topicID [16]byte, partition int32, offset int64)
+	// SaveTail, if not nil, is called before recovery removes valid batches.
+	SaveTail func(IntactTail)
+	// EpochLimit, if positive, is a leader epoch that no leader has reached. Recovery uses it to check the last batch.
+	EpochLimit int32
 }
 
 func (o Options) withDefaults() Options {

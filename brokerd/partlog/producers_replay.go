@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,27 +94,30 @@ func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 // replay calls apply for the segment's batches between from and end. marker is nil unless the batch is one. It returns
 // the offset that it reached, also with ErrCorruptBatch.
 func (s *segment) replay(from, end int64, apply func(h recordbatch.Header, marker *recordbatch.Marker)) (reached int64, err error) {
-	var position int64
+	var at indexEntry
 	if from > s.base {
-		if position, err = s.seekOffset(from); err != nil {
+		if at, err = s.seekBelow(from, math.MaxInt64); err != nil {
 			return s.base, err
 		}
 	}
-	reached = s.base
-	err = s.scan(position, func(w *walker) error {
+	reached = s.base + int64(at.relative)
+	err = s.scan(int64(at.position), func(w *walker) error {
 		for reached < end {
-			h, err := w.header()
+			h, err := w.headerAt(reached)
 			if errors.Is(err, io.EOF) || err == nil && h.LastOffset() >= end {
 				return nil
 			}
 			if err == nil && h.BaseOffset >= from {
 				var marker *recordbatch.Marker
-				if marker, err = w.marker(h); err == nil {
+				if marker, err = w.marker(h); !mayBeMarker(h) {
+					err = s.opts.checkInScan(w, h)
+				}
+				if err == nil {
 					apply(h, marker)
 				}
 			}
 			if err != nil {
-				return fmt.Errorf("replay segment %d at offset %d: %w", s.base, reached, err)
+				return fmt.Errorf("replay segment %d at offset %d: %w", s.base, reached, s.opts.suspect(reached, err))
 			}
 			w.skip(h)
 			reached = h.NextOffset()

@@ -40,6 +40,8 @@ type ReadRequest struct {
 	// watermark, because truncating a region is slow. Only the headers at both ends of a region are checked, and SkipEmpty
 	// does not apply to empty batches that the log has copied from a leader.
 	AllowRegion bool
+	// SkipChecksums is for a reader that verifies them itself, and reads again without it if one is wrong.
+	SkipChecksums bool
 	// Buffer returns the memory to read into, with a length between least and most. It must not block. If it returns nil,
 	// the read returns no records. If Buffer is nil, the read allocates.
 	Buffer func(least, most int) []byte
@@ -179,9 +181,8 @@ func (l *Log) readError(err error) error {
 	return err
 }
 
-// readFrom is one attempt of a read. It does not verify checksums: as in Kafka, consumers and followers do that. The
-// first batch may start before the requested offset, because splitting it would require decompression. Consumers skip
-// the extra records.
+// readFrom is one attempt of a read. The first batch may start before the requested offset, because splitting it would
+// require decompression. Consumers skip the extra records.
 //
 // Placeholders are the exception. Suppose that a follower stopped at offset 150, and the leader has since compacted 100
 // to 199 into one placeholder. The follower accepts only a batch that starts at 150, so it gets a placeholder for 150
@@ -204,8 +205,8 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 	defer seekWindows.Put(window)
 	err := s.withFile(func(file File) error {
 		first, w, err := s.walkTo(file, *window, r.Offset)
-		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("%w: offset %d not found in segment %d", ErrCorruptBatch, r.Offset, s.base)
+		if err == nil && first.LastOffset() >= upTo {
+			err = w.checkCRC(first) // a damaged last offset would hide the batch without an error
 		}
 		if err != nil || first.LastOffset() >= upTo || first.Size() > int64(r.MaxBytes) && !r.MinOneBatch {
 			return err
@@ -222,7 +223,12 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 			return nil
 		}
 		info.FirstOffset = first.BaseOffset
-		err = info.readBatches(&w, buf, upTo)
+		err = info.readBatches(&w, buf, upTo, func(h recordbatch.Header, batch []byte, offset int64) error {
+			if err := v.checkPosition(h, offset); err != nil || r.SkipChecksums {
+				return err
+			}
+			return checkCRC(h, batch)
+		})
 		if int64(len(info.Records)) >= first.Size() && isPlaceholder(first) && first.BaseOffset < r.Offset {
 			// A follower's log may end inside the range of this placeholder. Shorten the placeholder so that it starts
 			// at the follower's end offset.
@@ -251,7 +257,7 @@ func (v *view) indexOf(offset int64) int {
 	return low
 }
 
-// find returns the header and position of the batch that contains offset, or io.EOF if the segment ends before it.
+// find returns the header and position of the batch that contains offset.
 func (s *segment) find(file File, offset int64) (recordbatch.Header, int64, error) {
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)
@@ -261,35 +267,46 @@ func (s *segment) find(file File, offset int64) (recordbatch.Header, int64, erro
 
 // walkTo is like find, but returns a walker that is positioned at the batch.
 func (s *segment) walkTo(file File, window []byte, offset int64) (recordbatch.Header, walker, error) {
-	position, err := s.seekOffset(offset)
+	at, err := s.seekBelow(offset, math.MaxInt64)
 	if err != nil {
 		return recordbatch.Header{}, walker{}, err
 	}
-	w := s.walker(file, window, position)
-	for {
-		h, err := w.header()
+	w := s.walker(file, window, int64(at.position))
+	for next := s.base + int64(at.relative); ; {
+		h, err := w.headerAt(next)
+		if errors.Is(err, io.EOF) {
+			err = fmt.Errorf("%w: offset %d not found in segment %d", ErrCorruptBatch, offset, s.base)
+		}
 		if err != nil || h.LastOffset() >= offset {
 			return h, w, err
 		}
 		w.skip(h)
+		next = h.NextOffset()
 	}
 }
 
 // readBatches fills buf from the walker's position and keeps the whole batches that end below upTo. A small read at the
 // end of the log needs no system call, because the walker's window already holds its bytes.
-func (i *ReadInfo) readBatches(w *walker, buf []byte, upTo int64) error {
+//
+// An invalid batch ends the read, and is an error only if it is the first. So all records before it stay readable.
+func (i *ReadInfo) readBatches(w *walker, buf []byte, upTo int64, check func(h recordbatch.Header, batch []byte, offset int64) error) error {
 	if held := copy(buf, w.window[w.position-w.at:w.held]); held < len(buf) {
 		if err := readFull(w.file, buf[held:], w.position+int64(held)); err != nil {
 			return err
 		}
 	}
 	var whole int64
-	for n := int64(len(buf)); whole+recordbatch.HeaderBytes <= n; {
+	for n, next := int64(len(buf)), i.FirstOffset; whole+recordbatch.HeaderBytes <= n; next = i.NextOffset {
 		h, err := parseHeader(buf[whole:])
-		if err != nil {
-			return fmt.Errorf("at %d: %w", w.position+whole, err)
+		if err == nil && (whole+h.Size() > n || h.LastOffset() >= upTo) {
+			break
 		}
-		if whole+h.Size() > n || h.LastOffset() >= upTo {
+		if err == nil {
+			err = check(h, buf[whole:], next)
+		}
+		if err != nil && whole == 0 {
+			return err
+		} else if err != nil {
 			break
 		}
 		whole += h.Size()

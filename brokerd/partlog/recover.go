@@ -38,7 +38,7 @@ type recovery struct {
 //	 trusted     trusted       trusted    checksums ........... truncated
 //
 // One scan extends the index, the epoch history, the producers and the aborted transactions. It begins with their saved
-// state (resume.go). Without that, it also reads the headers from 200 on. The scan cannot be limited to the last segment,
+// state (resume.go). Without that, it also reads the batches from 200 on. The scan cannot be limited to the last segment,
 // because roll does not sync. After a power cut, segment 300 can be intact while the end of segment 200 is missing.
 func (l *Log) recover(c contents) error {
 	l.recovered.Unclean = len(c.segments) > 0 || c.known
@@ -197,8 +197,16 @@ func (r *recovery) check(w *walker, h recordbatch.Header) error {
 		return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.BaseOffset, r.end)
 	case h.LeaderEpoch < 0 || ok && h.LeaderEpoch < last.epoch:
 		return fmt.Errorf("%w: batch at offset %d has invalid leader epoch %d (previous epoch %d)", ErrCorruptBatch, h.BaseOffset, h.LeaderEpoch, last.epoch)
+	case h.LeaderEpoch > last.epoch:
+		if err := r.checkNewEpoch(w, h, last.epoch); err != nil {
+			return err
+		}
+	}
+	switch {
+	case h.NextOffset() <= r.point && mayBeMarker(h):
+		return nil // replay verifies it
 	case h.NextOffset() <= r.point:
-		return nil
+		return r.log.opts.checkInScan(w, h)
 	case h.IsMarker() && h.Size() <= seekWindowBytes:
 		_, err := w.marker(h) // unlike checkCRC, it leaves the whole batch in the window for replay
 		return err
@@ -215,7 +223,7 @@ func (r *recovery) cut(bad int, position int64, reason error) error {
 		return err
 	}
 	report.CutAt, report.Reason, report.LostTo = r.end, reason.Error(), lostTo
-	if err := r.log.removeCompleteMarkAfterLoss(); err != nil {
+	if err := errors.Join(r.log.removeCompleteMarkAfterLoss(), r.log.SetCut(true)); err != nil {
 		return err
 	}
 	if m := r.meta; r.known && report.LostTo != NoOffset { // intact batches must not return
@@ -275,24 +283,6 @@ func (r *recovery) shorten() error {
 	return last.withFile(func(file File) error {
 		return errors.Join(file.Truncate(last.size.Load()), file.Sync())
 	})
-}
-
-// lostTo returns the last offset of an intact batch in the data that cut removes, or NoOffset. This distinguishes a
-// torn final write, which is normal after a crash, from damage that loses records.
-func (r *recovery) lostTo(bad int, position int64) (int64, error) {
-	lost := NoOffset
-	for _, s := range r.segments[bad:] {
-		err := s.scan(position, func(w *walker) error {
-			last, err := w.lastIntact(r.end)
-			lost = max(lost, last)
-			return err
-		})
-		if err != nil {
-			return NoOffset, err
-		}
-		position = 0
-	}
-	return lost, nil
 }
 
 // finish opens the log with the valid segments.
@@ -389,6 +379,9 @@ func (r *recovery) finishEmpty(start int64) error {
 // power cut can make the mark valid again, so it must not stay beside a snapshot of records that are not flushed.
 func (r *recovery) updateMeta() error {
 	l := r.log
+	if err := l.SetCut(l.Cut() || l.recovered.CutAt != NoOffset); err != nil { // the new file hides a loss
+		return err
+	}
 	v := l.view.Load()
 	markHarmless := !r.meta.clean || l.next > r.meta.end && r.producers != nil
 	if r.known && markHarmless && r.meta.recoveryPoint <= l.next && r.meta.start == v.start {
@@ -412,5 +405,5 @@ func (r *Recovered) lostTail(end, recoveryPoint int64) {
 // lostHead reports that the segments between the log start offset and first are missing.
 func (r *Recovered) lostHead(start, first int64) {
 	r.Reason = fmt.Sprintf("the first segment begins at offset %d, but the log start offset is %d", first, start)
-	r.CutAt, r.LostTo = start, first-1
+	r.CutAt, r.LostTo, r.LostHead = start, first-1, true
 }

@@ -59,7 +59,8 @@ func TestRecoveryCutsWhatIsNotAsWritten(t *testing.T) {
 		{"a long length in the last segment", thirdSegment, func(b []byte) []byte { b[batch+9] = 1; return b }, 14, 17, 7, 0},
 		{"a length that ends in the last batch", thirdSegment, func(b []byte) []byte { b[10] ^= 1; return b }, 12, 17, 6, 0},
 		{"a wrong base offset", secondSegment, func(b []byte) []byte { be.PutUint64(b[batch:], 9); return b }, 8, 17, 4, 1},
-		{"a leader epoch that falls", secondSegment, func(b []byte) []byte { be.PutUint32(b[2*batch+12:], 0); return b }, 10, 17, 5, 1},
+		// The batch before it is the first of its epoch, so either of the two may be wrong.
+		{"a leader epoch that falls", secondSegment, func(b []byte) []byte { be.PutUint32(b[2*batch+12:], 0); return b }, 8, 17, 4, 1},
 		{"magic 1", secondSegment, func(b []byte) []byte { b[batch+16] = 1; return b }, 8, 17, 4, 1},
 		{"a hole of zeroes", secondSegment, func(b []byte) []byte { clear(b[batch : 2*batch]); return b }, 8, 17, 4, 1},
 		{"an emptied segment in the middle", secondSegment, func(b []byte) []byte { return nil }, 6, 17, 3, 1},

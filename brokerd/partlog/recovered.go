@@ -25,6 +25,10 @@ type Recovered struct {
 	// JournalMissing is true if the log was using a journal that is missing or damaged now, or could not take its entries.
 	// After a power cut, the log may lack durable records.
 	JournalMissing bool
+	// LostHead is true if the first segments are missing.
+	LostHead bool
+	// Damage is what an earlier process has saved, or nil.
+	Damage *Damage
 }
 
 func (r *Recovered) repaired(name string) {

@@ -117,7 +117,7 @@ func (l *Log) maybeSpan(v *view, r *logRead, w walker, most, upTo int64) (next i
 	}
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)
-	for w = (walker{file: w.file, position: max(start, indexed), limit: w.limit, window: *window}); w.position < start+most; {
+	for w = (walker{file: w.file, position: max(start, int64(indexed.position)), limit: w.limit, window: *window}); w.position < start+most; {
 		h, err := w.header()
 		if err != nil || h.BaseOffset > upTo {
 			return 0, false

@@ -10,34 +10,34 @@ import (
 )
 
 // seekOffset returns a position at or shortly before the batch that contains offset.
-func (s *segment) seekOffset(offset int64) (int64, error) { return s.seekBelow(offset, math.MaxInt64) }
+func (s *segment) seekOffset(offset int64) (int64, error) {
+	at, err := s.seekBelow(offset, math.MaxInt64)
+	return int64(at.position), err
+}
 
-// seekBelow is like seekOffset, but the position is also below limit.
-func (s *segment) seekBelow(offset, limit int64) (int64, error) {
+// seekBelow is like seekOffset, but returns the index entry. Its position is also below limit.
+func (s *segment) seekBelow(offset, limit int64) (indexEntry, error) {
 	x, files, err := s.indexes()
 	switch {
 	case err != nil:
-		return 0, err
+		return indexEntry{}, err
 	case x != nil:
 		return x.seekOffset(offset-s.base, limit), nil
 	}
 	return files.seekOffset(offset-s.base, limit)
 }
 
-// seekTime returns a position before which all batches are older than ts.
+// seekTime returns an offset before which all batches are older than ts.
 func (s *segment) seekTime(ts int64) (int64, error) {
 	x, files, err := s.indexes()
 	switch {
 	case err != nil:
 		return 0, err
 	case x != nil:
-		return x.seekTime(ts), nil
+		return s.base + int64(x.seekOffset(math.MaxUint32, x.seekTime(ts)+1).relative), nil
 	}
 	relative, err := files.seekTime(ts)
-	if err != nil || relative == 0 {
-		return 0, err
-	}
-	return s.seekOffset(s.base + relative)
+	return s.base + relative, err
 }
 
 // newestTimestamp returns the newest timestamp of the segment and the base
@@ -112,10 +112,13 @@ func (s *segment) useFiles(entries int) {
 func (s *segment) buildIndex() (indexBuilder, error) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
 	err := s.scan(0, func(w *walker) error {
-		for {
-			h, err := w.header()
-			if errors.Is(err, io.EOF) || errors.Is(err, ErrCorruptBatch) {
+		for next := s.base; ; {
+			h, err := w.headerAt(next)
+			if errors.Is(err, io.EOF) || errors.Is(s.opts.suspect(next, err), ErrCorruptBatch) {
 				return nil
+			}
+			if err == nil {
+				next, err = h.NextOffset(), s.opts.checkInScan(w, h)
 			}
 			if err != nil {
 				return err

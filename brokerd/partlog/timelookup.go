@@ -114,16 +114,13 @@ func (l *Log) firstAtOrAfter(v *view, end, ts int64) (found, error) {
 		if newest < ts {
 			continue
 		}
-		position, err := s.seekTime(ts)
+		from, err := s.seekTime(ts)
 		if err != nil {
 			return nothingFound, err
 		}
 		hit := nothingFound
-		err = s.visit(position, func(file File, h recordbatch.Header, position int64) (more bool, err error) {
-			if h.NextOffset() > end {
-				return false, nil
-			}
-			if h.MaxTimestamp < ts || h.LastOffset() < v.start {
+		err = v.visitVerified(from, end, func(file File, h recordbatch.Header, position int64) (more bool, err error) {
+			if h.MaxTimestamp < ts {
 				return true, nil
 			}
 			hit, err = l.firstInBatch(file, h, position, max(v.start, h.BaseOffset), ts)
@@ -155,11 +152,9 @@ func (l *Log) newest(v *view, end int64) (int64, error) {
 			continue
 		}
 		// The segment's highest timestamp is outside the readable range, so scan the batches inside it.
-		err = s.visit(0, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
-			if h.LastOffset() >= v.start && h.NextOffset() <= end {
-				newest = max(newest, h.MaxTimestamp)
-			}
-			return h.NextOffset() <= end, nil
+		err = v.visitVerified(s.base, end, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
+			newest = max(newest, h.MaxTimestamp)
+			return true, nil
 		})
 		if err != nil {
 			return noTimestamp, err

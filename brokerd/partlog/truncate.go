@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 )
 
@@ -128,9 +127,6 @@ func (l *Log) runTruncation(change func() error) error {
 func (s *segment) boundary(offset int64) (end, position int64, err error) {
 	err = s.withFile(func(file File) error {
 		h, at, err := s.find(file, offset)
-		if errors.Is(err, io.EOF) {
-			err = fmt.Errorf("%w: offset %d not found in segment %d", ErrCorruptBatch, offset, s.base)
-		}
 		end, position = h.BaseOffset, at
 		return err
 	})

@@ -181,7 +181,7 @@ func TestIndexFindsTheLastEntryBelow(t *testing.T) {
 		t.Fatalf("%d entries, newest %d at %d", len(x.entries), b.newest, b.newestOffset)
 	}
 	for relative := range int64(100) {
-		position := x.seekOffset(relative, 1<<32)
+		position := int64(x.seekOffset(relative, 1<<32).position)
 		if want := 120 * (relative / 6); position != want {
 			t.Fatalf("offset %d: position %d, want %d", relative, position, want)
 		}

@@ -72,12 +72,29 @@ func (w *walker) header() (recordbatch.Header, error) {
 	return h, nil
 }
 
+// headerAt is like header, for a batch that must begin at offset.
+func (w *walker) headerAt(offset int64) (recordbatch.Header, error) {
+	h, err := w.header()
+	if err == nil {
+		err = checkBase(h, offset)
+	}
+	return h, err
+}
+
+// checkBase verifies the base offset, which the checksum does not cover.
+func checkBase(h recordbatch.Header, offset int64) error {
+	if h.BaseOffset != offset {
+		return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.BaseOffset, offset)
+	}
+	return nil
+}
+
 // skip advances past the batch with header h.
 func (w *walker) skip(h recordbatch.Header) { w.position += h.Size() }
 
-// lastIntact walks through damaged data. It returns the last offset of an intact batch that is not below offset, or
-// NoOffset. It does not trust the length of an invalid batch, which could lead past intact ones.
-func (w *walker) lastIntact(offset int64) (int64, error) {
+// lastIntact walks through damaged data, and visits the intact batches. It returns their last offset that is not below
+// offset, or NoOffset. It does not trust the length of an invalid batch, which could lead past intact ones.
+func (w *walker) lastIntact(offset int64, visit func(batch *io.SectionReader) error) (int64, error) {
 	last := NoOffset
 	for failed := 0; failed < failedChecksumsMax; {
 		h, err := w.header()
@@ -88,6 +105,7 @@ func (w *walker) lastIntact(offset int64) (int64, error) {
 		}
 		switch {
 		case err == nil:
+			err = visit(io.NewSectionReader(w.file, w.position, h.Size()))
 			if w.skip(h); h.LastOffset() >= offset {
 				last = max(last, h.LastOffset())
 			}
@@ -135,16 +153,13 @@ func (w *walker) checkCRC(h recordbatch.Header) error {
 		sum = crc32.Update(sum, castagnoli, b)
 		position += int64(n)
 	}
-	if sum != h.CRC {
-		return fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorruptBatch, sum, h.CRC)
-	}
-	return nil
+	return compareCRC(h, sum)
 }
 
 // marker returns the marker in the next batch, which has header h, or nil. It verifies the checksum of a marker, because
 // one bit distinguishes a commit from an abort.
 func (w *walker) marker(h recordbatch.Header) (*recordbatch.Marker, error) {
-	if !h.IsMarker() {
+	if !mayBeMarker(h) {
 		return nil, nil
 	}
 	if h.Size() > int64(len(w.window)) {
@@ -171,14 +186,14 @@ func (w *walker) bytes(position int64, n int) ([]byte, error) {
 	return w.window[from : from+n], nil
 }
 
-// readFull fills b, or returns an error if the file is too short.
+// readFull fills b, or returns an error. That is ErrCorruptBatch if the file is too short.
 func readFull(file io.ReaderAt, b []byte, position int64) error {
 	n, err := file.ReadAt(b, position)
 	if n == len(b) {
 		return nil
 	}
 	if errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF
+		err = fmt.Errorf("%w: %w", ErrCorruptBatch, io.ErrUnexpectedEOF)
 	}
 	return fmt.Errorf("read %d bytes at %d: %w", len(b), position, err)
 }

@@ -50,7 +50,7 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	}
 	if begins {
 		m.removeUnassigned(past, img)
-		m.checkpointed = nil
+		m.forgetCheckpointed()
 	}
 	m.notifyMisplaced()
 	m.watchConfirmation(img)
@@ -111,6 +111,9 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) 
 	if c.NewLeaderEpoch {
 		m.fetchers.release(p.id)
 	}
+	if m.trackRepair(p, c.New); p.log.Cut() {
+		return // it was opened after the broker was unfenced; the report ends this leader epoch
+	}
 	if err := p.becomeLeader(m.registration(c, img)); err != nil {
 		m.logRoleError(p, "cannot become leader", err)
 		return
@@ -124,13 +127,14 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) 
 // follow opens the replica if necessary and makes it a follower. In a new leader epoch, it assigns the partition to the
 // leader's fetcher.
 func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
-	p, err := m.getOrOpen(c)
+	p, err := m.openFollower(c, img)
 	if err != nil {
 		m.recordOpenFailure(c, err)
 		m.logError("cannot open follower replica", err)
 		return
 	}
 	m.checkAssignment(p, m.assigned(c))
+	m.trackRepair(p, c.New)
 	m.maybeSaveLate(p, img)
 	newEpoch, err := p.becomeFollower(m.registration(c, img))
 	if err != nil {
@@ -224,17 +228,15 @@ func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
 // openIn opens or creates a log in d. After a crash, this includes recovering the log.
 func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
 	dir := d.strays.PartitionDir(id)
-	opts := m.logOptions(d, id)
+	opts := m.recoveryOptions(d, id, topic)
 	s := m.settingsOf(m.image.Load(), topic)
 	opts.SegmentBytes, opts.SegmentAge = d.segmentBytes(s.SegmentBytes), segmentAge(s)
 	log, err := partlog.Open(dir, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
 	}
-	if m.checkpointed[id] > log.EndOffset() { // committed records are missing
-		if err := log.SetComplete(false); err != nil {
-			return nil, errors.Join(err, log.Abandon())
-		}
+	if err := m.markLoss(id, log); err != nil {
+		return nil, errors.Join(err, log.Abandon())
 	}
 	if log.Recovered().JournalMissing {
 		d.journalDamaged(fmt.Sprintf("%s-%d has missed the replay of its journal: the journal or the log was damaged, moved or deleted", topic, id.Partition))
@@ -242,6 +244,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.host, p.dir = d.host, d
 	p.settings, p.retained = s, limitsOf(s)
+	p.noteRecovery()
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"fmt"
 	"math"
 	"slices"
 
@@ -23,7 +22,7 @@ func (m *Manager) Backlog(id fsm.PartitionID, leaderEpoch int32, offsets []int64
 	for i, offset := range offsets {
 		switch timestamp, found, err := p.log.NextTimestamp(offset, high); {
 		case err != nil:
-			_ = p.readFailed(offset, fmt.Errorf("look up offset %d in %s: %w: %w", offset, p.name(), ErrStorage, err)) // it reports the damage
+			_ = p.readFailed(offset, err) // it reports the damage
 			timestamps[i] = -1
 		case found:
 			timestamps[i] = timestamp

@@ -7,15 +7,11 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"iter"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
@@ -90,36 +86,13 @@ func appendHighWatermarks(b []byte, highs iter.Seq2[fsm.PartitionID, int64]) []b
 	return fmt.Appendf(b, "crc32c %08x\n", crc32.Checksum(b, castagnoli))
 }
 
-// ShortenedLogs returns the names of the logs that lack records below their checkpointed high watermarks, for example
-// because an operator or fsck has removed files. Call it before Open, with all log directories. It reads no records, so
-// it finds only missing and truncated files. It skips the replicas for which assigned returns false: they were removed
-// after the checkpoint.
-func ShortenedLogs(fsys partlog.FS, dirs []string, assigned func(fsm.PartitionID) bool) (names []string) {
-	for _, dir := range dirs {
-		highs, _ := readHighWatermarks(dir) // Open logs the error
-		ids := slices.DeleteFunc(slices.Collect(maps.Keys(highs)), func(id fsm.PartitionID) bool { return highs[id] == 0 || !assigned(id) })
-		var mu sync.Mutex // guards names
-		forEachParallel(openersMax, [][]fsm.PartitionID{ids}, func(id fsm.PartitionID) {
-			if name := stray.PartitionName(id); isShortened(fsys, dirs, name, highs[id]) {
-				mu.Lock()
-				defer mu.Unlock()
-				names = append(names, name)
-			}
-		})
+// forgetCheckpointed keeps the high watermarks of the start only for the logs that are not open yet.
+func (m *Manager) forgetCheckpointed() {
+	kept := map[fsm.PartitionID]int64{}
+	for _, id := range m.unopenedIDs() {
+		kept[id] = m.checkpointed[id]
 	}
-	slices.Sort(names)
-	return names
-}
-
-// isShortened looks in every directory, because an operator may have moved the log.
-func isShortened(fsys partlog.FS, dirs []string, name string, high int64) bool {
-	for _, dir := range dirs {
-		if s, err := partlog.Inspect(fsys, filepath.Join(dir, stray.PartitionsDir, name)); !errors.Is(err, fs.ErrNotExist) {
-			// A log with another error cannot be opened, and so cannot lead.
-			return err == nil && (s.Shortened || s.SizeBytes == 0 && s.EndOffset < high)
-		}
-	}
-	return true
+	m.checkpointed = kept
 }
 
 // readHighWatermarks reads the checkpoint. It returns an empty map if the file does not exist.

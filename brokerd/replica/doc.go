@@ -19,6 +19,8 @@
 //
 // Consumers read from the leader, or from an in-sync follower in their rack (closest.go).
 //
+// A replica with a damaged log gives up the lead and is copied again (damage.go, repair.go).
+//
 // No request calls the controller. ISR changes are proposed in the background (isr_proposer.go), so partitions keep
 // working while the quorum is unavailable.
 //
@@ -26,7 +28,7 @@
 //
 // Manager.Apply and Manager.Reopen must be called from one goroutine. The other methods are safe for concurrent use. The
 // manager runs up to two fetchers for each leader, up to 64 flushes for each directory, and one goroutine each for ISR
-// proposals, maintenance, compaction, large tails and directory failures.
+// proposals, maintenance, compaction, repairs, large tails and directory failures.
 //
 // Manager.mu guards the map of partitions. Partition.mu guards the role, the high watermark and the waiters, and is held
 // during the leader's append. The two never nest, and neither is held during an fsync or a network call. The log's own

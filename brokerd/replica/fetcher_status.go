@@ -189,7 +189,7 @@ func (m *Manager) FailedReplicas() map[fsm.PartitionID]error {
 		case err != nil:
 			failed[p.id] = *err
 		case d != nil:
-			failed[p.id] = fmt.Errorf("%s is damaged at or after offset %d: %w", p.dir.strays.PartitionDir(p.id), d.offset, d.err)
+			failed[p.id] = fmt.Errorf("%w, in %s", d, p.log.Dir())
 		}
 	}
 	return failed

@@ -35,8 +35,9 @@ type host struct {
 	tails         tailStore
 	// transacting is Manager.transacting. It is nil under a PartitionDriver.
 	transacting *sync.Map
-	// logger is nil under a PartitionDriver.
-	logger hclog.Logger
+	// logger and repairs are nil under a PartitionDriver.
+	logger  hclog.Logger
+	repairs *repairs
 }
 
 // newHost returns what the partitions in d share.
@@ -45,7 +46,7 @@ func (m *Manager) newHost(d *directory) *host {
 		newView: m.newView, directoryOnline: m.directoryOnline, isolated: m.isolated, requestFlush: d.committer.add,
 		flushLog: func(l *partlog.Log) error { return d.journal.Flush(l) }, marksAllowed: d.journal.allowed.Load,
 		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
-		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting, logger: m.logger,
+		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting, logger: m.logger, repairs: m.repairs,
 		tails: tailStore{fs: cmp.Or[partlog.FS](m.cfg.Log.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},
 	}
 }

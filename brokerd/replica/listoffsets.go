@@ -93,7 +93,7 @@ func (p *Partition) offsetResult(offset int64) ListOffsetResult {
 func (p *Partition) lookupResult(limit int64) func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 	return func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 		if err != nil {
-			return ListOffsetResult{}, p.readFailed(p.log.StartOffset(), fmt.Errorf("look up timestamp in %s: %w: %w", p.name(), ErrStorage, err))
+			return ListOffsetResult{}, p.readFailed(p.log.StartOffset(), err)
 		}
 		if !found || offset >= limit {
 			return ListOffsetResult{Offset: -1, Timestamp: -1, LeaderEpoch: noEpoch}, nil

@@ -150,6 +150,7 @@ type Manager struct {
 	misplaced misplacedSet
 	fetchers  *fetchers
 	proposer  *proposer
+	repairs   *repairs
 	counters  counters
 	contacts  contacts
 	removals  removals
@@ -185,6 +186,8 @@ type Manager struct {
 	checkpointed map[fsm.PartitionID]int64
 	// firstDelta is true while the first delta of a lineage is applied.
 	firstDelta bool
+	// continuesPast is false if the logs may have leader epochs of other metadata, for example after a restore.
+	continuesPast bool
 	// unconfirmed is true from a restore until its confirmation has been handled.
 	unconfirmed bool
 	// paused lists the followers that must not fetch until the restore is confirmed; see maybePause.
@@ -216,7 +219,9 @@ func Open(cfg Config) (*Manager, error) {
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
 		retainWake: make(chan struct{}, 1), largeTails: make(chan func(context.Context)), copiesOut: newPacer(), copiesIn: newPacer(),
 		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32][]*FetchSession{},
+		repairs: &repairs{wake: make(chan struct{}, 1), due: map[fsm.PartitionID]offsetRange{}, copying: map[fsm.PartitionID]int64{}},
 	}
+	m.cfg.Log.Suspect = m.repairs.suspect
 	if err := m.openDirectories(); err != nil {
 		return nil, err
 	}
@@ -227,6 +232,7 @@ func Open(cfg Config) (*Manager, error) {
 	m.proposer = newProposer(m)
 	m.running.Go(func() { m.proposer.run(ctx) })
 	m.running.Go(func() { m.runMaintenance(ctx) })
+	m.running.Go(func() { m.runRepairs(ctx) })
 	m.running.Go(func() { m.cleanLogs(ctx) })
 	m.running.Go(func() { m.copyLargeTails(ctx) })
 	m.running.Go(func() { m.watchIsolation(ctx) })

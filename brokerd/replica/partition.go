@@ -45,8 +45,10 @@ type Partition struct {
 	// reads them, and must not wait for mu.
 	leaderHigh atomic.Int64
 	failure    atomic.Pointer[error]
-	// damage is the latest read that found a corrupt batch. It no longer counts when the log start offset has passed it.
-	damage atomic.Pointer[damage]
+	// damage is for damaged, and watched for watchRegion. savedDamage is the last damage of saveDamage; roleLock guards it.
+	damage      atomic.Pointer[partlog.Damage]
+	savedDamage *partlog.Damage
+	watched     atomic.Pointer[sentRegion]
 
 	mu sync.Mutex
 	// mu guards the following. At most one of leader and follower is set. Both are nil during a role change, after a

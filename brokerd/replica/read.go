@@ -53,9 +53,10 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 	}
 	info, err := p.log.ReadWith(partlog.ReadRequest{
 		Offset: f.Offset, MaxBytes: min(f.MaxBytes, limit.bytes), UpTo: upTo, MinOneBatch: limit.atLeastOne, Buffer: limit.buffer,
-		SkipEmpty:   !caller.isFollower(), // a follower's log must not have gaps
-		ListAborted: caller.committed,
-		AllowRegion: caller.keepRegion != nil && !res.compacted,
+		SkipEmpty:     !caller.isFollower(), // a follower's log must not have gaps
+		ListAborted:   caller.committed,
+		AllowRegion:   caller.keepRegion != nil && !res.compacted,
+		SkipChecksums: res.followerVerifies,
 	})
 	if err == nil && info.Records != nil {
 		res.Records, res.Aborted, res.next = info.Records, info.Aborted, info.NextOffset
@@ -63,6 +64,7 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 	if info.Region != nil {
 		res.Region, res.Aborted = &Region{Region: info.Region, p: p, offset: f.Offset}, info.Aborted
 		caller.keepRegion(res.Region)
+		p.watchRegion(f.Offset, info.NextOffset)
 	}
 	if err := p.endRead(err, f.Offset, res.LeaderEpoch); err != nil {
 		res.Err, res.Records, res.Region, res.Aborted = err, []byte{}, nil, nil
@@ -109,6 +111,9 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	}
 	if !caller.isFollower() {
 		return nil, p.leader.high, nil
+	}
+	if last := p.leader.followers[caller.replicaID]; last != nil {
+		res.followerVerifies = p.leader.isr.has(caller.replicaID) && (!caller.firstPass || last.end != f.Offset)
 	}
 	if caller.firstPass {
 		if proposal, err = p.recordFollowerFetch(f, caller); err != nil {
@@ -188,37 +193,7 @@ func (p *Partition) endRead(err error, offset int64, leaderEpoch int32) error {
 	case outOfRange:
 		return fmt.Errorf("%s: %w: %w", p.name(), ErrOffsetOutOfRange, err)
 	case err != nil:
-		return p.readFailed(offset, fmt.Errorf("read %s: %w: %w", p.name(), ErrStorage, err))
+		return p.readFailed(offset, err)
 	}
 	return nil
-}
-
-// damage is a read that found an invalid batch at or after offset.
-type damage struct {
-	offset int64
-	err    error
-}
-
-// damaged returns the latest damage that is still in the log, or nil.
-func (p *Partition) damaged() *damage {
-	if d := p.damage.Load(); d != nil && d.offset >= p.log.StartOffset() {
-		return d
-	}
-	return nil
-}
-
-// readFailed takes the directory offline, unless the cause is a closed log, a corrupt batch or a lack of file
-// descriptors. It returns err.
-//
-// A replica with a corrupt batch keeps serving its other records, because it may be the only copy. FailedReplicas
-// reports it.
-func (p *Partition) readFailed(offset int64, err error) error {
-	switch {
-	case errors.Is(err, partlog.ErrCorruptBatch):
-		p.damage.Store(&damage{offset, err})
-		p.recheckPosition()
-	case !errors.Is(err, partlog.ErrClosed) && !outOfFiles(err):
-		p.dir.fail(err)
-	}
-	return err
 }

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 )
@@ -18,7 +17,7 @@ type Region struct {
 func (r *Region) Send(socket partlog.Socket, n int) error {
 	err := r.Region.Send(socket, n)
 	if errors.Is(err, partlog.ErrStorage) {
-		return r.p.readFailed(r.offset, fmt.Errorf("read %s: %w: %w", r.p.name(), ErrStorage, err))
+		return r.p.readFailed(r.offset, err)
 	}
 	return err
 }

@@ -129,6 +129,8 @@ type FetchResult struct {
 	caughtUp bool
 	// compacted is true if the topic is compacted. Its log can have empty batches, which a region cannot leave out.
 	compacted bool
+	// followerVerifies leaves the checksums to an in-sync follower. It reports a wrong one by fetching the same offset again.
+	followerVerifies bool
 	// source is the partition that was read, or nil.
 	source *Partition
 	// next is the offset after Records, if there are any.

@@ -16,6 +16,7 @@ func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
 	if past == nil {
 		past = m.cfg.Past()
 	}
+	m.continuesPast = past != nil && past.Lineage().ID == img.Lineage().ID && past.NextOffset() <= img.NextOffset()
 	// Even if img is confirmed, a directory may have missed that: it was offline, or the broker crashed or was down.
 	m.unconfirmed = len(img.Lineage().Ancestors) > 0
 	m.inventory.begin(movedSince(past, img, m.cfg.NodeID))

@@ -17,6 +17,7 @@ type counters struct {
 	committedLogs                     atomic.Int64
 	refusals                          [partlog.Refusals]atomic.Int64
 	cleanings, bytesCleaned           atomic.Int64
+	repairs                           atomic.Int64
 	lostMarkers                       atomic.Int64
 }
 
@@ -77,6 +78,9 @@ type Stats struct {
 	// cannot be compacted.
 	Cleanings, BytesCleaned int64
 	Uncleanable             int
+	// Damaged counts the replicas with records that cannot be read, and Repairs those that were replaced.
+	Damaged int
+	Repairs int64
 	// GivenUp is the number of tails in stray/ that may hold acknowledged records.
 	GivenUp int
 	// OpenTransactions counts a transaction once for each led partition in which it is open. OldestTransaction is the
@@ -125,7 +129,7 @@ func (m *Manager) Stats() Stats {
 	for _, f := range m.FetchFailures() {
 		s.FetchFailing += f.Partitions
 	}
-	s.GivenUp = len(m.GivenUp())
+	s.GivenUp, s.Repairs = len(m.GivenUp()), c.repairs.Load()
 	for _, p := range m.openPartitions() {
 		s.Partitions++
 		p.count(&s, m.image.Load())
@@ -136,6 +140,9 @@ func (m *Manager) Stats() Stats {
 func (p *Partition) count(s *Stats, img *fsm.Image) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.damaged() != nil {
+		s.Damaged++
+	}
 	if p.uncleanable {
 		s.Uncleanable++
 	}

@@ -16,7 +16,15 @@ import (
 // topic.
 func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
 	defer m.removals.begin()()
+	if p := m.closeReplica(id); p != nil {
+		m.moveToStray(p.dir, id, past, img)
+	}
+}
+
+// closeReplica closes and forgets a replica. It returns nil if the replica was not open.
+func (m *Manager) closeReplica(id fsm.PartitionID) *Partition {
 	m.fetchers.release(id)
+	m.repairs.endCopy(id)
 	m.inventory.savedLate(id, false)
 	m.misplaced.forget(id)
 	m.mu.Lock()
@@ -28,7 +36,7 @@ func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
 	delete(m.unopened, id)
 	m.mu.Unlock()
 	if p == nil {
-		return
+		return nil
 	}
 	if !p.offline() { // it would wait for a sync that may never return
 		p.log.KeepLatestEpoch()
@@ -36,7 +44,7 @@ func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
 	if err := p.close(); err != nil && !errors.Is(err, partlog.ErrClosed) {
 		m.logError("cannot close the log of a removed replica", err)
 	}
-	m.moveToStray(p.dir, id, past, img)
+	return p
 }
 
 // removeUnassigned moves all local replicas that img does not assign to this broker to stray/. It runs after startup
@@ -130,7 +138,7 @@ func (m *Manager) purgeStrays(now time.Time) error {
 	defer m.removals.begin()()
 	var err error
 	for _, d := range m.online() {
-		policy := stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.strayFreeBytesMin(d), Free: d.freeBytes}
+		policy := stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.strayFreeBytesMin(d), Free: d.freeBytes, AwaitsCopy: m.awaitsCopy}
 		if d.staleAges.Load() {
 			policy.Age = 0 // no limit
 		}

@@ -84,6 +84,9 @@ func (p *Partition) keepTail(c fetchedData) (keptTail, error) {
 	case errors.Is(err, errNotFollowing) || errors.Is(err, errSavingTail):
 		return keptTail{}, err
 	case t.GivenUp:
+		if errors.Is(err, partlog.ErrCorruptBatch) {
+			p.noteDamage(&partlog.Damage{Offset: t.First, Err: err}) // the repair keeps the whole log
+		}
 		return keptTail{}, fmt.Errorf("%s is not truncated, because offsets %d to %d may have been acknowledged and cannot be saved: %w", p.name(), t.First, t.Last, err)
 	default:
 		return keptTail{Tail: t, skipped: err}, nil
@@ -180,7 +183,7 @@ func (p *Partition) saveTail(ctx context.Context, t stray.Tail, size int64, lead
 	}
 	return stray.SaveTail(p.tails.fs, p.tails.dir, t, lastRecordEpoch(p.log), func(w io.Writer) error {
 		for offset := t.First; offset <= t.Last; {
-			read, err := p.log.Read(offset, tailChunkBytes, t.Last+1, true)
+			read, err := p.log.ReadWith(partlog.ReadRequest{Offset: offset, MaxBytes: tailChunkBytes, UpTo: t.Last + 1, MinOneBatch: true, SkipChecksums: true})
 			if err := errors.Join(ctx.Err(), p.checkFollower(leaderEpoch), err); err != nil {
 				return err
 			}

@@ -42,6 +42,9 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 	}
 	if err := p.log.TruncateTo(to); errors.Is(err, partlog.ErrNoSpace) && !errors.Is(err, partlog.ErrStorage) {
 		return truncation{}, fmt.Errorf("%s is not truncated to %d until its disk has more free space: %w", p.name(), to, err)
+	} else if errors.Is(err, partlog.ErrCorruptBatch) {
+		p.noteDamage(&partlog.Damage{Offset: to, Err: err})
+		return truncation{}, p.rejectRole(fmt.Errorf("truncate %s to %d: %w: %w", p.name(), to, ErrUnreadable, err))
 	} else if err != nil {
 		return truncation{}, fmt.Errorf("truncate %s to %d: %w: %w", p.name(), to, ErrStorage, err)
 	}

@@ -29,6 +29,9 @@ type Policy struct {
 	FreeBytesMin int64
 	// Free returns the free space of the data directory. If it is nil, statfs is used.
 	Free func() (int64, error)
+	// AwaitsCopy, if not nil, reports whether a replica still lacks a complete copy. The files of its damaged log then
+	// stay, because the other replicas may be damaged elsewhere.
+	AwaitsCopy func(fsm.PartitionID) (bool, error)
 }
 
 // Purge deletes the tails and the strays that p selects, oldest first. It also completes deletions that a crash interrupted.
@@ -48,6 +51,11 @@ func (s *Store) purgeReplicas(p Policy) error {
 		return err
 	}
 	for _, st := range list {
+		if held, err := s.isHeld(p, st.Name); err != nil {
+			return err
+		} else if held {
+			continue
+		}
 		why, err := p.due(st)
 		if err != nil {
 			return err
@@ -85,6 +93,19 @@ func DeletionFields(dir, topic string, id fsm.PartitionID, rule string) []any {
 
 func logName(topic string, id fsm.PartitionID) string {
 	return fmt.Sprintf("%s-%d", cmp.Or(topic, id.Topic.String()), id.Partition)
+}
+
+// isHeld reports whether a stray is a damaged log that awaits its new copy. Afterwards it becomes an ordinary stray for
+// good, so that it does not hold its space when a full disk takes the replica out of the ISR.
+func (s *Store) isHeld(p Policy, n Name) (bool, error) {
+	mark := filepath.Join(s.path(n.String()), partlog.DamagedName)
+	if _, err := os.Stat(mark); isNotExist(err) || p.AwaitsCopy == nil {
+		return false, nil
+	}
+	if waits, err := p.AwaitsCopy(n.ID); waits || err != nil {
+		return true, err
+	}
+	return false, s.do.remove(mark)
 }
 
 // due returns the reason to purge a stray, or "" to keep it.

@@ -32,6 +32,9 @@ const (
 	unfinishedSuffix = tailSuffix + ".tmp"
 )
 
+// CutByRecovery is the LeaderEpoch of a tail with the valid batches that recovery has found behind damage.
+const CutByRecovery int32 = -1
+
 // Tail describes records that a replica has cut off its log to follow a leader.
 type Tail struct {
 	ID    fsm.PartitionID

@@ -48,8 +48,8 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *Problem {
 	}
 	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
 		name := fmt.Sprintf("%s-%d", failed[0].GetTopic(), failed[0].GetPartitionId())
-		return newProblem(ProblemDisk, fmt.Sprintf("correct that; its log names any further replicas. If the log is damaged and `skiff explain %s` shows other in-sync replicas, "+
-			"stop %s, move the replica's directory out of log.dirs, and start it: it then copies the log again", name, b.name()),
+		return newProblem(ProblemDisk, fmt.Sprintf("correct that, and check the disk; its log names any further replicas. A damaged log is copied again by itself "+
+			"once the disk has room for it and all other replicas, at least min.insync.replicas, are in sync; see `skiff explain %s`", name),
 			"%s cannot use its replica of %s: %s", b.name(), name, failed[0].GetError())
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -104,16 +103,16 @@ func TestDoctorNamesALogThatCannotBeReadAndItsAdviceRepairsIt(t *testing.T) {
 			return cl.PollFetches(ctx).NumRecords()
 		}
 		segments, _ := filepath.Glob(filepath.Join(b.Dir, "partitions", fmt.Sprint("*-", n), "*.log"))
-		if len(segments) != 1 || os.WriteFile(segments[0], make([]byte, 1000), 0o600) != nil || read() != 0 {
+		if len(segments) != 1 || os.WriteFile(segments[0], make([]byte, 1000), 0o600) != nil {
 			t.Fatalf("cannot damage one segment of %q", segments)
 		}
-		dir := filepath.Dir(segments[0])
-		checkDoctor(t, c, ProblemDisk, dir+" is damaged at or after offset 0", "stop broker 2, move the replica's directory")
+		read()
+		checkDoctor(t, c, ProblemDisk, "damaged at offset 0", filepath.Base(filepath.Dir(segments[0])), "at least min.insync.replicas")
 
-		if err := errors.Join(c.Terminate(b), os.RemoveAll(dir)); err != nil {
+		lower := []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}
+		if _, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(), lower, "orders"); err != nil {
 			t.Fatal(err)
 		}
-		c.Start(b)
 		checkDoctor(t, c, "", "")
 		if read() != 1 {
 			t.Error("the record cannot be read after the repair")

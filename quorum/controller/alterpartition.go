@@ -22,6 +22,9 @@ func AlterPartitions(img *fsm.Image, env *Env, req *controllerv1.AlterPartitions
 		stale := staleBroker(b, req.GetBrokerId(), req.GetBrokerEpoch())
 		return refuse[*controllerv1.AlterPartitionsResponse](stale.GetCode(), "%s", stale.GetMessage())
 	}
+	if len(req.GetDamaged()) > 0 {
+		return env.demoteDamaged(img, b.ID, req.GetDamaged())
+	}
 	v := newView(img)
 	var records []*metadatav1.Record
 	reply := &controllerv1.AlterPartitionsResponse{}

@@ -141,7 +141,8 @@ func (l *liveLogs) winner() int32 {
 //
 // It starts with the longest log of the last in-sync replicas, and then prefers any log that extends it. A replica that
 // left the ISR shortly before a power failure may have records that the others had not flushed. A higher rank is not
-// enough: a former leader with a diverged log can rank highest and lack committed records.
+// enough: a former leader with a diverged log can rank highest and lack committed records. A damaged log loses
+// against an equal one.
 func (l *liveLogs) recoveryWinner() int32 {
 	var inSync, others []reportedReplica
 	for _, r := range l.reported {
@@ -162,7 +163,9 @@ func (l *liveLogs) recoveryWinner() int32 {
 	}
 	best, all := inSync[0], slices.Concat(inSync, others)
 	for {
-		i := slices.IndexFunc(all, func(r reportedReplica) bool { return r.held.extends(&best.held) })
+		i := slices.IndexFunc(all, func(r reportedReplica) bool {
+			return r.held.extends(&best.held) || best.held.damaged && !r.held.damaged && r.held.compare(&best.held) == 0
+		})
 		if i < 0 {
 			return best.broker
 		}

@@ -157,6 +157,8 @@ type replicaLog struct {
 	unreadable bool
 	// complete is true if the log has every record that its replica has confirmed, even after a power failure (I35).
 	complete bool
+	// damaged is true if some records cannot be read.
+	damaged bool
 	// stray is nil if the replica is assigned to the broker.
 	stray *controllerv1.StrayReplica
 	// movedTo is the partition's last replica list before a restore, if the restored list differs.
@@ -211,7 +213,7 @@ func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 	if h.lastLeaderEpoch < -1 || h.start < 0 || h.end < h.start {
 		return replicaLog{}, fmt.Errorf("invalid log of %s-%d: start offset %d, end offset %d, leader epoch %d", topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
 	}
-	h.greatestEpoch, h.complete = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch()), p.GetComplete()
+	h.greatestEpoch, h.complete, h.damaged = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch()), p.GetComplete(), p.GetDamaged()
 	h.earlierEpochs = slices.Clone(p.GetEarlierEpochs()[:min(len(p.GetEarlierEpochs()), maxReportEpochs)])
 	return h, nil
 }

@@ -64,10 +64,12 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 	}
 	for _, word := range words[2:] {
 		key, value, _ := strings.Cut(word, "=")
-		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after", "complete"}, key) {
+		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after", "complete", "damaged"}, key) {
 			p.Stray = &controllerv1.StrayReplica{}
 		}
 		switch key {
+		case "damaged":
+			p.Damaged = true
 		case "complete":
 			p.Complete = true
 		case "from":

@@ -96,7 +96,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"set": w.cmdSet, "brokers": w.cmdBrokers, "register": w.cmdRegister, "heartbeat": w.cmdHeartbeat, "tick": w.cmdTick,
 		"close": w.cmdClose, "wait": w.cmdWait, "answer": w.cmdAnswer, "fence": w.cmdFence, "unregister": w.cmdUnregister, "failover": w.cmdFailover,
 		"create": w.cmdCreate, "delete": w.cmdDelete, "config": w.cmdConfig,
-		"alter": w.cmdAlter, "elect": w.cmdElect, "balance": w.cmdBalance, "elect-leaderless": w.cmdElectLeaderless,
+		"alter": w.cmdAlter, "damaged": w.cmdDamaged, "elect": w.cmdElect, "balance": w.cmdBalance, "elect-leaderless": w.cmdElectLeaderless,
 		"producer-ids": w.cmdProducerIDs, "register-controller": w.cmdRegisterController,
 		"restore": w.cmdRestore, "report": w.cmdReport, "elect-inventories": w.cmdElectInventories, "elect-awaiting": w.cmdElectAwaiting,
 		"awaiting": w.cmdAwaiting, "confirm": w.cmdConfirm, "strays": w.cmdStrays, "undelete": w.cmdUndelete,

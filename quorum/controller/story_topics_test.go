@@ -186,6 +186,20 @@ func (w *world) cmdAlter(d *datadriven.TestData) string {
 	return out
 }
 
+// cmdDamaged reports a log: "damaged foo-0 by=1 cut repair successors=2,3 partition-epoch=0".
+func (w *world) cmdDamaged(d *datadriven.TestData) string {
+	o := w.options(d)
+	name, index := w.partition(d.CmdArgs[0].Key)
+	topic, _ := w.img.TopicByName(name)
+	was, _ := topic.Partition(index)
+	b, _ := w.img.Broker(int32(o.number("by", 0)))
+	req := &controllerv1.AlterPartitionsRequest{BrokerId: b.ID, BrokerEpoch: b.Epoch, Damaged: []*controllerv1.DamagedReplica{{
+		TopicId: w.topicID(name), PartitionId: index, PartitionEpoch: int32(o.number("partition-epoch", int(was.PartitionEpoch))),
+		Cut: o.has("cut"), Repair: o.has("repair"), Successors: toIDs(w.t, o.list("successors")),
+	}}}
+	return commit(w, AlterPartitions(w.img, w.env, req), w.alterReply)
+}
+
 func (w *world) alterReply(r *controllerv1.AlterPartitionsResponse) string {
 	var b strings.Builder
 	for _, p := range r.GetPartitions() {

@@ -10,7 +10,7 @@ var durable = Suite{
 		unless("brokerd/replica/flush.go", "|| p.flushing.onlyReplica || %s", "p.flushing.complete", "marked"),
 		unless("brokerd/replica/complete.go", "case %s || s.onlyReplica", "!s.inSync", "isr"),
 		either("brokerd/replica/complete.go", "return %s", "unfenced", "fenced"),
-		withoutCall("brokerd/replica/apply.go", "log.SetComplete(false)", "short"),
+		withoutCall("brokerd/replica/damage.go", "log.SetComplete(false)", "short"),
 	},
 	Mutants: []Mutant{
 		{Name: "a follower fetches before its flush", Switches: []string{"follower"}, Test: "TestADurableFollowerFetchesOnlyAtItsFlushedOffset"},

@@ -188,7 +188,9 @@ type ReplicaInventory struct {
 	// contains a shorter one. Older brokers do not send them.
 	EarlierEpochs []*LeaderEpochEnd `protobuf:"bytes,11,rep,name=earlier_epochs,json=earlierEpochs,proto3" json:"earlier_epochs,omitempty"`
 	// complete means that the replica has confirmed records only once they were on disk, and has lost none of them.
-	Complete      bool `protobuf:"varint,12,opt,name=complete,proto3" json:"complete,omitempty"`
+	Complete bool `protobuf:"varint,12,opt,name=complete,proto3" json:"complete,omitempty"`
+	// damaged means that some records of the log cannot be read.
+	Damaged       bool `protobuf:"varint,13,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -303,6 +305,13 @@ func (x *ReplicaInventory) GetEarlierEpochs() []*LeaderEpochEnd {
 func (x *ReplicaInventory) GetComplete() bool {
 	if x != nil {
 		return x.Complete
+	}
+	return false
+}
+
+func (x *ReplicaInventory) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
 	}
 	return false
 }
@@ -965,7 +974,9 @@ type AlterPartitionsRequest struct {
 	// broker_epoch of the sender.
 	BrokerEpoch int64 `protobuf:"varint,2,opt,name=broker_epoch,json=brokerEpoch,proto3" json:"broker_epoch,omitempty"`
 	// partitions to change. Each has a separate result.
-	Partitions    []*AlterPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*AlterPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// damaged reports logs of the sender, which need not lead them. Such a request has no partitions and no results.
+	Damaged       []*DamagedReplica `protobuf:"bytes,4,rep,name=damaged,proto3" json:"damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1021,6 +1032,104 @@ func (x *AlterPartitionsRequest) GetPartitions() []*AlterPartition {
 	return nil
 }
 
+func (x *AlterPartitionsRequest) GetDamaged() []*DamagedReplica {
+	if x != nil {
+		return x.Damaged
+	}
+	return nil
+}
+
+// DamagedReplica reports that the sender's log of a partition is damaged or was cut.
+type DamagedReplica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// topic_id of the topic (16 bytes).
+	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// partition_id is 0 or greater.
+	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// partition_epoch that the report is based on. In any other epoch it is ignored.
+	PartitionEpoch int32 `protobuf:"varint,3,opt,name=partition_epoch,json=partitionEpoch,proto3" json:"partition_epoch,omitempty"`
+	// cut means that the log may lack committed records. The replica must leave the ISR and the ELR.
+	Cut bool `protobuf:"varint,4,opt,name=cut,proto3" json:"cut,omitempty"`
+	// repair asks to leave the ISR, because the sender is ready to copy the log again.
+	Repair bool `protobuf:"varint,5,opt,name=repair,proto3" json:"repair,omitempty"`
+	// successors are the followers that may take over, if the sender leads.
+	Successors    []int32 `protobuf:"varint,6,rep,packed,name=successors,proto3" json:"successors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DamagedReplica) Reset() {
+	*x = DamagedReplica{}
+	mi := &file_controller_v1_broker_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DamagedReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DamagedReplica) ProtoMessage() {}
+
+func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_broker_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
+func (*DamagedReplica) Descriptor() ([]byte, []int) {
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DamagedReplica) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *DamagedReplica) GetPartitionId() int32 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *DamagedReplica) GetPartitionEpoch() int32 {
+	if x != nil {
+		return x.PartitionEpoch
+	}
+	return 0
+}
+
+func (x *DamagedReplica) GetCut() bool {
+	if x != nil {
+		return x.Cut
+	}
+	return false
+}
+
+func (x *DamagedReplica) GetRepair() bool {
+	if x != nil {
+		return x.Repair
+	}
+	return false
+}
+
+func (x *DamagedReplica) GetSuccessors() []int32 {
+	if x != nil {
+		return x.Successors
+	}
+	return nil
+}
+
 // AlterPartition proposes the ISR of one partition.
 type AlterPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1042,7 +1151,7 @@ type AlterPartition struct {
 
 func (x *AlterPartition) Reset() {
 	*x = AlterPartition{}
-	mi := &file_controller_v1_broker_proto_msgTypes[11]
+	mi := &file_controller_v1_broker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1163,7 @@ func (x *AlterPartition) String() string {
 func (*AlterPartition) ProtoMessage() {}
 
 func (x *AlterPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[11]
+	mi := &file_controller_v1_broker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1176,7 @@ func (x *AlterPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartition.ProtoReflect.Descriptor instead.
 func (*AlterPartition) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{11}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AlterPartition) GetTopicId() []byte {
@@ -1125,7 +1234,7 @@ type ISRMember struct {
 
 func (x *ISRMember) Reset() {
 	*x = ISRMember{}
-	mi := &file_controller_v1_broker_proto_msgTypes[12]
+	mi := &file_controller_v1_broker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1246,7 @@ func (x *ISRMember) String() string {
 func (*ISRMember) ProtoMessage() {}
 
 func (x *ISRMember) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[12]
+	mi := &file_controller_v1_broker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1259,7 @@ func (x *ISRMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ISRMember.ProtoReflect.Descriptor instead.
 func (*ISRMember) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{12}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ISRMember) GetBrokerId() int32 {
@@ -1180,7 +1289,7 @@ type AlterPartitionsResponse struct {
 
 func (x *AlterPartitionsResponse) Reset() {
 	*x = AlterPartitionsResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[13]
+	mi := &file_controller_v1_broker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1301,7 @@ func (x *AlterPartitionsResponse) String() string {
 func (*AlterPartitionsResponse) ProtoMessage() {}
 
 func (x *AlterPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[13]
+	mi := &file_controller_v1_broker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1314,7 @@ func (x *AlterPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AlterPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{13}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AlterPartitionsResponse) GetPartitions() []*AlterPartitionResult {
@@ -1247,7 +1356,7 @@ type AlterPartitionResult struct {
 
 func (x *AlterPartitionResult) Reset() {
 	*x = AlterPartitionResult{}
-	mi := &file_controller_v1_broker_proto_msgTypes[14]
+	mi := &file_controller_v1_broker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1368,7 @@ func (x *AlterPartitionResult) String() string {
 func (*AlterPartitionResult) ProtoMessage() {}
 
 func (x *AlterPartitionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[14]
+	mi := &file_controller_v1_broker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1381,7 @@ func (x *AlterPartitionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartitionResult.ProtoReflect.Descriptor instead.
 func (*AlterPartitionResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{14}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AlterPartitionResult) GetTopicId() []byte {
@@ -1344,7 +1453,7 @@ type ReserveProducerIDsRequest struct {
 
 func (x *ReserveProducerIDsRequest) Reset() {
 	*x = ReserveProducerIDsRequest{}
-	mi := &file_controller_v1_broker_proto_msgTypes[15]
+	mi := &file_controller_v1_broker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1465,7 @@ func (x *ReserveProducerIDsRequest) String() string {
 func (*ReserveProducerIDsRequest) ProtoMessage() {}
 
 func (x *ReserveProducerIDsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[15]
+	mi := &file_controller_v1_broker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1478,7 @@ func (x *ReserveProducerIDsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveProducerIDsRequest.ProtoReflect.Descriptor instead.
 func (*ReserveProducerIDsRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{15}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReserveProducerIDsRequest) GetBrokerId() int32 {
@@ -1401,7 +1510,7 @@ type ReserveProducerIDsResponse struct {
 
 func (x *ReserveProducerIDsResponse) Reset() {
 	*x = ReserveProducerIDsResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[16]
+	mi := &file_controller_v1_broker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1522,7 @@ func (x *ReserveProducerIDsResponse) String() string {
 func (*ReserveProducerIDsResponse) ProtoMessage() {}
 
 func (x *ReserveProducerIDsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[16]
+	mi := &file_controller_v1_broker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1535,7 @@ func (x *ReserveProducerIDsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveProducerIDsResponse.ProtoReflect.Descriptor instead.
 func (*ReserveProducerIDsResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{16}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReserveProducerIDsResponse) GetFirstProducerId() int64 {
@@ -1465,7 +1574,7 @@ type AssignReplicasRequest struct {
 
 func (x *AssignReplicasRequest) Reset() {
 	*x = AssignReplicasRequest{}
-	mi := &file_controller_v1_broker_proto_msgTypes[17]
+	mi := &file_controller_v1_broker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1586,7 @@ func (x *AssignReplicasRequest) String() string {
 func (*AssignReplicasRequest) ProtoMessage() {}
 
 func (x *AssignReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[17]
+	mi := &file_controller_v1_broker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1599,7 @@ func (x *AssignReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicasRequest.ProtoReflect.Descriptor instead.
 func (*AssignReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{17}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AssignReplicasRequest) GetBrokerId() int32 {
@@ -1529,7 +1638,7 @@ type ReplicaAssignmentToDirectory struct {
 
 func (x *ReplicaAssignmentToDirectory) Reset() {
 	*x = ReplicaAssignmentToDirectory{}
-	mi := &file_controller_v1_broker_proto_msgTypes[18]
+	mi := &file_controller_v1_broker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1650,7 @@ func (x *ReplicaAssignmentToDirectory) String() string {
 func (*ReplicaAssignmentToDirectory) ProtoMessage() {}
 
 func (x *ReplicaAssignmentToDirectory) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[18]
+	mi := &file_controller_v1_broker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1663,7 @@ func (x *ReplicaAssignmentToDirectory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignmentToDirectory.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignmentToDirectory) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{18}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReplicaAssignmentToDirectory) GetTopicId() []byte {
@@ -1591,7 +1700,7 @@ type AssignReplicasResponse struct {
 
 func (x *AssignReplicasResponse) Reset() {
 	*x = AssignReplicasResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[19]
+	mi := &file_controller_v1_broker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1712,7 @@ func (x *AssignReplicasResponse) String() string {
 func (*AssignReplicasResponse) ProtoMessage() {}
 
 func (x *AssignReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[19]
+	mi := &file_controller_v1_broker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1725,7 @@ func (x *AssignReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicasResponse.ProtoReflect.Descriptor instead.
 func (*AssignReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{19}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AssignReplicasResponse) GetReplicas() []*AssignReplicaResult {
@@ -1648,7 +1757,7 @@ type AssignReplicaResult struct {
 
 func (x *AssignReplicaResult) Reset() {
 	*x = AssignReplicaResult{}
-	mi := &file_controller_v1_broker_proto_msgTypes[20]
+	mi := &file_controller_v1_broker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1769,7 @@ func (x *AssignReplicaResult) String() string {
 func (*AssignReplicaResult) ProtoMessage() {}
 
 func (x *AssignReplicaResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[20]
+	mi := &file_controller_v1_broker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1782,7 @@ func (x *AssignReplicaResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicaResult.ProtoReflect.Descriptor instead.
 func (*AssignReplicaResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{20}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AssignReplicaResult) GetTopicId() []byte {
@@ -1717,7 +1826,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	" \x01(\x03H\x01R\x16intactSinceBrokerEpoch\x88\x01\x01\x12.\n" +
 	"\x13min_insync_replicas\x18\v \x01(\x05R\x11minInsyncReplicasB\a\n" +
 	"\x05_rackB\x1c\n" +
-	"\x1a_intact_since_broker_epoch\"\xe6\x03\n" +
+	"\x1a_intact_since_broker_epoch\"\x80\x04\n" +
 	"\x10ReplicaInventory\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
@@ -1733,7 +1842,8 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x15greatest_leader_epoch\x18\n" +
 	" \x01(\x05R\x13greatestLeaderEpoch\x12D\n" +
 	"\x0eearlier_epochs\x18\v \x03(\v2\x1d.controller.v1.LeaderEpochEndR\rearlierEpochs\x12\x1a\n" +
-	"\bcomplete\x18\f \x01(\bR\bcomplete\"R\n" +
+	"\bcomplete\x18\f \x01(\bR\bcomplete\x12\x18\n" +
+	"\adamaged\x18\r \x01(\bR\adamaged\"R\n" +
 	"\x0eLeaderEpochEnd\x12!\n" +
 	"\fleader_epoch\x18\x01 \x01(\x05R\vleaderEpoch\x12\x1d\n" +
 	"\n" +
@@ -1787,13 +1897,23 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x10controller_epoch\x18\x06 \x01(\x03R\x0fcontrollerEpoch\x12'\n" +
 	"\x0fmetadata_offset\x18\a \x01(\x03R\x0emetadataOffset\x12\x17\n" +
 	"\atime_ms\x18\b \x01(\x03R\x06timeMs\x12,\n" +
-	"\x12session_timeout_ms\x18\t \x01(\x03R\x10sessionTimeoutMs\"\x97\x01\n" +
+	"\x12session_timeout_ms\x18\t \x01(\x03R\x10sessionTimeoutMs\"\xd0\x01\n" +
 	"\x16AlterPartitionsRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12=\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x1d.controller.v1.AlterPartitionR\n" +
-	"partitions\"\xed\x01\n" +
+	"partitions\x127\n" +
+	"\adamaged\x18\x04 \x03(\v2\x1d.controller.v1.DamagedReplicaR\adamaged\"\xc1\x01\n" +
+	"\x0eDamagedReplica\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
+	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12'\n" +
+	"\x0fpartition_epoch\x18\x03 \x01(\x05R\x0epartitionEpoch\x12\x10\n" +
+	"\x03cut\x18\x04 \x01(\bR\x03cut\x12\x16\n" +
+	"\x06repair\x18\x05 \x01(\bR\x06repair\x12\x1e\n" +
+	"\n" +
+	"successors\x18\x06 \x03(\x05R\n" +
+	"successors\"\xed\x01\n" +
 	"\x0eAlterPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12!\n" +
@@ -1865,7 +1985,7 @@ func file_controller_v1_broker_proto_rawDescGZIP() []byte {
 	return file_controller_v1_broker_proto_rawDescData
 }
 
-var file_controller_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_controller_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_controller_v1_broker_proto_goTypes = []any{
 	(*RegisterRequest)(nil),              // 0: controller.v1.RegisterRequest
 	(*ReplicaInventory)(nil),             // 1: controller.v1.ReplicaInventory
@@ -1878,56 +1998,58 @@ var file_controller_v1_broker_proto_goTypes = []any{
 	(*SessionRequest)(nil),               // 8: controller.v1.SessionRequest
 	(*SessionResponse)(nil),              // 9: controller.v1.SessionResponse
 	(*AlterPartitionsRequest)(nil),       // 10: controller.v1.AlterPartitionsRequest
-	(*AlterPartition)(nil),               // 11: controller.v1.AlterPartition
-	(*ISRMember)(nil),                    // 12: controller.v1.ISRMember
-	(*AlterPartitionsResponse)(nil),      // 13: controller.v1.AlterPartitionsResponse
-	(*AlterPartitionResult)(nil),         // 14: controller.v1.AlterPartitionResult
-	(*ReserveProducerIDsRequest)(nil),    // 15: controller.v1.ReserveProducerIDsRequest
-	(*ReserveProducerIDsResponse)(nil),   // 16: controller.v1.ReserveProducerIDsResponse
-	(*AssignReplicasRequest)(nil),        // 17: controller.v1.AssignReplicasRequest
-	(*ReplicaAssignmentToDirectory)(nil), // 18: controller.v1.ReplicaAssignmentToDirectory
-	(*AssignReplicasResponse)(nil),       // 19: controller.v1.AssignReplicasResponse
-	(*AssignReplicaResult)(nil),          // 20: controller.v1.AssignReplicaResult
-	(*v1.Listener)(nil),                  // 21: metadata.v1.Listener
-	(*v1.Feature)(nil),                   // 22: metadata.v1.Feature
-	(*Error)(nil),                        // 23: controller.v1.Error
-	(*ReportUsageRequest)(nil),           // 24: controller.v1.ReportUsageRequest
-	(*ReportUsageResponse)(nil),          // 25: controller.v1.ReportUsageResponse
+	(*DamagedReplica)(nil),               // 11: controller.v1.DamagedReplica
+	(*AlterPartition)(nil),               // 12: controller.v1.AlterPartition
+	(*ISRMember)(nil),                    // 13: controller.v1.ISRMember
+	(*AlterPartitionsResponse)(nil),      // 14: controller.v1.AlterPartitionsResponse
+	(*AlterPartitionResult)(nil),         // 15: controller.v1.AlterPartitionResult
+	(*ReserveProducerIDsRequest)(nil),    // 16: controller.v1.ReserveProducerIDsRequest
+	(*ReserveProducerIDsResponse)(nil),   // 17: controller.v1.ReserveProducerIDsResponse
+	(*AssignReplicasRequest)(nil),        // 18: controller.v1.AssignReplicasRequest
+	(*ReplicaAssignmentToDirectory)(nil), // 19: controller.v1.ReplicaAssignmentToDirectory
+	(*AssignReplicasResponse)(nil),       // 20: controller.v1.AssignReplicasResponse
+	(*AssignReplicaResult)(nil),          // 21: controller.v1.AssignReplicaResult
+	(*v1.Listener)(nil),                  // 22: metadata.v1.Listener
+	(*v1.Feature)(nil),                   // 23: metadata.v1.Feature
+	(*Error)(nil),                        // 24: controller.v1.Error
+	(*ReportUsageRequest)(nil),           // 25: controller.v1.ReportUsageRequest
+	(*ReportUsageResponse)(nil),          // 26: controller.v1.ReportUsageResponse
 }
 var file_controller_v1_broker_proto_depIdxs = []int32{
-	21, // 0: controller.v1.RegisterRequest.listeners:type_name -> metadata.v1.Listener
-	22, // 1: controller.v1.RegisterRequest.features:type_name -> metadata.v1.Feature
+	22, // 0: controller.v1.RegisterRequest.listeners:type_name -> metadata.v1.Listener
+	23, // 1: controller.v1.RegisterRequest.features:type_name -> metadata.v1.Feature
 	3,  // 2: controller.v1.ReplicaInventory.stray:type_name -> controller.v1.StrayReplica
 	2,  // 3: controller.v1.ReplicaInventory.earlier_epochs:type_name -> controller.v1.LeaderEpochEnd
 	4,  // 4: controller.v1.StrayReplica.configs:type_name -> controller.v1.StrayConfig
 	1,  // 5: controller.v1.ReportInventoryRequest.replicas:type_name -> controller.v1.ReplicaInventory
-	23, // 6: controller.v1.SessionResponse.error:type_name -> controller.v1.Error
-	11, // 7: controller.v1.AlterPartitionsRequest.partitions:type_name -> controller.v1.AlterPartition
-	12, // 8: controller.v1.AlterPartition.new_isr:type_name -> controller.v1.ISRMember
-	14, // 9: controller.v1.AlterPartitionsResponse.partitions:type_name -> controller.v1.AlterPartitionResult
-	23, // 10: controller.v1.AlterPartitionResult.error:type_name -> controller.v1.Error
-	18, // 11: controller.v1.AssignReplicasRequest.replicas:type_name -> controller.v1.ReplicaAssignmentToDirectory
-	20, // 12: controller.v1.AssignReplicasResponse.replicas:type_name -> controller.v1.AssignReplicaResult
-	23, // 13: controller.v1.AssignReplicaResult.error:type_name -> controller.v1.Error
-	0,  // 14: controller.v1.BrokerService.Register:input_type -> controller.v1.RegisterRequest
-	8,  // 15: controller.v1.BrokerService.Session:input_type -> controller.v1.SessionRequest
-	10, // 16: controller.v1.BrokerService.AlterPartitions:input_type -> controller.v1.AlterPartitionsRequest
-	15, // 17: controller.v1.BrokerService.ReserveProducerIDs:input_type -> controller.v1.ReserveProducerIDsRequest
-	5,  // 18: controller.v1.BrokerService.ReportInventory:input_type -> controller.v1.ReportInventoryRequest
-	17, // 19: controller.v1.BrokerService.AssignReplicas:input_type -> controller.v1.AssignReplicasRequest
-	24, // 20: controller.v1.BrokerService.ReportUsage:input_type -> controller.v1.ReportUsageRequest
-	7,  // 21: controller.v1.BrokerService.Register:output_type -> controller.v1.RegisterResponse
-	9,  // 22: controller.v1.BrokerService.Session:output_type -> controller.v1.SessionResponse
-	13, // 23: controller.v1.BrokerService.AlterPartitions:output_type -> controller.v1.AlterPartitionsResponse
-	16, // 24: controller.v1.BrokerService.ReserveProducerIDs:output_type -> controller.v1.ReserveProducerIDsResponse
-	6,  // 25: controller.v1.BrokerService.ReportInventory:output_type -> controller.v1.ReportInventoryResponse
-	19, // 26: controller.v1.BrokerService.AssignReplicas:output_type -> controller.v1.AssignReplicasResponse
-	25, // 27: controller.v1.BrokerService.ReportUsage:output_type -> controller.v1.ReportUsageResponse
-	21, // [21:28] is the sub-list for method output_type
-	14, // [14:21] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	24, // 6: controller.v1.SessionResponse.error:type_name -> controller.v1.Error
+	12, // 7: controller.v1.AlterPartitionsRequest.partitions:type_name -> controller.v1.AlterPartition
+	11, // 8: controller.v1.AlterPartitionsRequest.damaged:type_name -> controller.v1.DamagedReplica
+	13, // 9: controller.v1.AlterPartition.new_isr:type_name -> controller.v1.ISRMember
+	15, // 10: controller.v1.AlterPartitionsResponse.partitions:type_name -> controller.v1.AlterPartitionResult
+	24, // 11: controller.v1.AlterPartitionResult.error:type_name -> controller.v1.Error
+	19, // 12: controller.v1.AssignReplicasRequest.replicas:type_name -> controller.v1.ReplicaAssignmentToDirectory
+	21, // 13: controller.v1.AssignReplicasResponse.replicas:type_name -> controller.v1.AssignReplicaResult
+	24, // 14: controller.v1.AssignReplicaResult.error:type_name -> controller.v1.Error
+	0,  // 15: controller.v1.BrokerService.Register:input_type -> controller.v1.RegisterRequest
+	8,  // 16: controller.v1.BrokerService.Session:input_type -> controller.v1.SessionRequest
+	10, // 17: controller.v1.BrokerService.AlterPartitions:input_type -> controller.v1.AlterPartitionsRequest
+	16, // 18: controller.v1.BrokerService.ReserveProducerIDs:input_type -> controller.v1.ReserveProducerIDsRequest
+	5,  // 19: controller.v1.BrokerService.ReportInventory:input_type -> controller.v1.ReportInventoryRequest
+	18, // 20: controller.v1.BrokerService.AssignReplicas:input_type -> controller.v1.AssignReplicasRequest
+	25, // 21: controller.v1.BrokerService.ReportUsage:input_type -> controller.v1.ReportUsageRequest
+	7,  // 22: controller.v1.BrokerService.Register:output_type -> controller.v1.RegisterResponse
+	9,  // 23: controller.v1.BrokerService.Session:output_type -> controller.v1.SessionResponse
+	14, // 24: controller.v1.BrokerService.AlterPartitions:output_type -> controller.v1.AlterPartitionsResponse
+	17, // 25: controller.v1.BrokerService.ReserveProducerIDs:output_type -> controller.v1.ReserveProducerIDsResponse
+	6,  // 26: controller.v1.BrokerService.ReportInventory:output_type -> controller.v1.ReportInventoryResponse
+	20, // 27: controller.v1.BrokerService.AssignReplicas:output_type -> controller.v1.AssignReplicasResponse
+	26, // 28: controller.v1.BrokerService.ReportUsage:output_type -> controller.v1.ReportUsageResponse
+	22, // [22:29] is the sub-list for method output_type
+	15, // [15:22] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_broker_proto_init() }
@@ -1944,7 +2066,7 @@ func file_controller_v1_broker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_controller_v1_broker_proto_rawDesc), len(file_controller_v1_broker_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

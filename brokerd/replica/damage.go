@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// A replica is damaged only when its own broker has read the damage from its own disk. This file finds damage, and
+// repair.go acts on it.
+
+// damaged returns the first damage that was found and is still in the log, or nil.
+func (p *Partition) damaged() *partlog.Damage {
+	if d := p.damage.Load(); d != nil && d.Offset >= p.log.StartOffset() {
+		return d
+	}
+	return nil
+}
+
+// noteDamage makes the replica damaged. It keeps serving its other records, because it may be the only copy.
+func (p *Partition) noteDamage(d *partlog.Damage) {
+	if p.damaged() == nil {
+		p.damage.Store(d)
+		p.recheckPosition()
+		p.repairs.add(p.id, offsetRange{})
+	}
+}
+
+// readFailed takes the directory offline, unless the cause is a closed log, a corrupt batch or a lack of file
+// descriptors. It returns err as an ErrStorage.
+func (p *Partition) readFailed(offset int64, err error) error {
+	failed := fmt.Errorf("read %s: %w: %w", p.name(), ErrStorage, err)
+	switch d := (&partlog.Damage{Offset: offset, Err: err}); {
+	case errors.As(err, &d) || errors.Is(err, partlog.ErrCorruptBatch):
+		p.noteDamage(d)
+	case !errors.Is(err, partlog.ErrClosed) && !outOfFiles(err):
+		p.dir.fail(failed)
+	}
+	return failed
+}
+
+const (
+	// repeatAge is the time after which a second fetch of a region is a retry. Consumers at the end of a log fetch the same
+	// region within milliseconds.
+	repeatAge = time.Second
+	// watchAge is how long a partition waits for the retry of one region.
+	watchAge = 5 * time.Second
+)
+
+// sentRegion is the fetch offset of a region, and when it was sent.
+type sentRegion struct {
+	offset int64
+	at     time.Time
+}
+
+// watchRegion has a region verified if it is fetched again. The broker does not read what it passes to sendfile, and a
+// consumer can report a wrong checksum only by retrying. The lowest offset is watched, because a stuck consumer falls behind.
+func (p *Partition) watchRegion(offset, next int64) {
+	switch last := p.watched.Load(); {
+	case last != nil && offset == last.offset && time.Since(last.at) >= repeatAge:
+		p.watched.Store(nil)
+		p.repairs.add(p.id, offsetRange{offset, next})
+	case last == nil || offset < last.offset || time.Since(last.at) >= watchAge:
+		p.watched.Store(&sentRegion{offset, time.Now()})
+	}
+}
+
+// recoveryOptions returns the options for opening an assigned log.
+func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string) partlog.Options {
+	opts, img := m.logOptions(d, id), m.image.Load()
+	if part, ok := img.Partition(id); ok && m.continuesPast && img.Confirmed() && !part.AwaitingInventory {
+		opts.EpochLimit = part.LeaderEpoch + 1
+	}
+	opts.SaveTail = func(intact partlog.IntactTail) {
+		t := stray.Tail{ID: id, Topic: topic, First: intact.First, Last: intact.Last, LeaderEpoch: stray.CutByRecovery, Since: time.Now()}
+		err := d.checkFits(intact.Bytes)
+		if err == nil {
+			t.Path, err = stray.SaveTail(d.host.tails.fs, d.host.tails.dir, t, t.LeaderEpoch, intact.Write)
+		}
+		if err != nil { // the broker must start to free space
+			m.logger.Error("cannot save the valid batches behind the damage", "topic", topic, "partition", id.Partition, "error", err)
+			return
+		}
+		m.logger.Warn("saved the valid batches behind the damage", "topic", topic, "partition", id.Partition, "path", t.Path)
+	}
+	return opts
+}
+
+// markLoss sets the marks of a log that was just opened.
+func (m *Manager) markLoss(id fsm.PartitionID, log *partlog.Log) error {
+	part, _ := m.image.Load().Partition(id)
+	short := m.checkpointed[id] > log.EndOffset() // committed records are missing
+	// The torn write of an only replica has no other log to rank below.
+	torn := log.Recovered().CutAt != partlog.NoOffset && log.Recovered().LostTo == partlog.NoOffset
+	cut := short || log.Cut() && (len(part.Replicas) > 1 || !torn)
+	if err := log.SetCut(cut); err != nil {
+		return err
+	}
+	// A replica that is still electable has not lost power, so a torn write is an unlikely cause.
+	if short || cut && electable(&part, m.cfg.NodeID) {
+		return log.SetComplete(false)
+	}
+	return nil
+}
+
+// noteRecovery notes the damage that Open has found. Fetching brings back a lost end, but not a lost beginning.
+func (p *Partition) noteRecovery() {
+	if r, start := p.log.Recovered(), p.log.StartOffset(); r.Damage != nil {
+		p.noteDamage(r.Damage)
+	} else if r.LostHead && start < p.log.EndOffset() {
+		p.noteDamage(&partlog.Damage{Offset: start, Err: errors.New(r.Reason)})
+	}
+}
+
+// electable reports whether the controller may elect a broker's replica without comparing the logs.
+func electable(p *fsm.Partition, broker int32) bool {
+	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker)
+}
+
+// checkCut has a cut log reported while it is electable, and removes its mark afterwards.
+func (m *Manager) checkCut(p *Partition, part *fsm.Partition) {
+	if p.log.Cut() && electable(part, m.cfg.NodeID) {
+		m.repairs.add(p.id, offsetRange{})
+	} else if err := p.log.SetCut(false); err != nil {
+		p.dir.fail(err)
+	}
+}
+
+// CutsRecorded reports whether the controller has recorded all logs that recovery has cut. Until then the broker must stay
+// fenced, or such a log could be elected (I24).
+func (m *Manager) CutsRecorded() bool {
+	return !slices.ContainsFunc(m.openPartitions(), func(p *Partition) bool { return p.log.Cut() && !p.offline() })
+}
