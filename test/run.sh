@@ -55,6 +55,9 @@ suite() {
 	long/bit-flips) ## flip a random bit in a file of one broker and kill all brokers, in SEEDS=100 clusters
 		verbose $((${SEEDS:=100} + 10))m TestAFlippedBitInAnyFileLosesNothing ./test/e2e -test.parallel 4 -flip-seeds "$SEEDS"
 		;;
+	long/txn-blackouts) ## cut the power of all brokers CUTS=50 times, and check every transaction in topics without flush settings (needs root)
+		verbose $((${CUTS:=50} + 10))m TestTransactionsSurviveBlackoutsWithoutFlushSettings ./test/torture -blackouts "$CUTS"
+		;;
 	long/journal) ## crash SEEDS=100 random stories of a journal at every write, and fail each write
 		verbose $((${SEEDS:=100} + 10))m 'JournalSurvives' ./brokerd/partlog -journal-seeds "$SEEDS"
 		;;

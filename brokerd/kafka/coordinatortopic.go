@@ -75,7 +75,8 @@ func (s *Server) MissingInternalTopics(img *fsm.Image) (names []string) {
 // cluster that is still starting does not get a single replica.
 //
 // A lost record of __transaction_state could tear a transaction, so that topic survives a power failure of all replicas.
-// __consumer_offsets must not: its offsets would outlive the application's output, and the application would skip input.
+// __consumer_offsets is flushed only for transactions. Other offsets would outlive the application's output, and the
+// application would skip input.
 func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.CreatableTopic {
 	setDefault(&t.Partitions, coordinatorPartitionsDefault)
 	setDefault(&t.MinISR, coordinatorMinISRDefault)

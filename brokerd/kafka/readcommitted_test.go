@@ -19,8 +19,8 @@ func TestClientsSeeTheTransactionsOfAPartition(t *testing.T) {
 	write := func(sequence int32) error {
 		v, err := m.BeginVerification(id, partlog.TxnWrite{ProducerID: 7, BaseSequence: sequence})
 		batch := batchOf(t, recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 7, BaseSequence: sequence}}, "a")
-		_, appendErr := m.Append(id, batch, replica.AppendOptions{LeaderEpoch: -1, Verification: v.Confirmed(3)})
-		return errors.Join(err, appendErr)
+		a, appendErr := m.Append(id, batch, replica.AppendOptions{LeaderEpoch: -1, Verification: v.Confirmed(3)})
+		return errors.Join(err, appendErr, m.AwaitFlushed(t.Context(), []replica.Appended{a})[0])
 	}
 	err := write(0)
 	_, markerErr := m.AppendMarker(id, recordbatch.Marker{ProducerID: 7, CoordinatorEpoch: 3}, replica.MarkerOptions{})

@@ -40,6 +40,8 @@ type Log struct {
 	flushed atomic.Int64
 	// journaled is the offset below which the journal has all records that are not flushed, or 0.
 	journaled atomic.Int64
+	// transactionalEnd is TransactionalEnd. It changes only under writer, and before end.
+	transactionalEnd atomic.Int64
 	// undecided is the state behind LastStableOffset. It changes only under writer.
 	undecided atomic.Pointer[undecided]
 	// generation is a sequence lock. It is odd while a truncation or compaction changes existing data. A reader retries

@@ -32,6 +32,7 @@ func Open(dir string, opts Options) (*Log, error) {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
 	l.opts.SaveTail = nil // frees its memory
+	l.findTransactionalEnd()
 	return l, nil
 }
 

@@ -165,6 +165,7 @@ func (l *Log) ForgetReplicated(high int64) {
 // commitTransactional updates the transactions for a written batch for which inTransaction is true. l.writer must be
 // held.
 func (l *Log) commitTransactional(active *segment, h recordbatch.Header, batch []byte, nowMs int64) {
+	l.transactionalEnd.Store(h.NextOffset())
 	aborts := active.aborts.Load()
 	entry, aborted := l.producers.updateTransaction(h, markerOf(h, batch), nowMs)
 	oldest := l.producers.txns.oldestOpen()
@@ -175,6 +176,21 @@ func (l *Log) commitTransactional(active *segment, h recordbatch.Header, batch [
 	}
 	if oldest != l.undecided.Load().oldestOpen {
 		l.publishUndecided()
+	}
+}
+
+// TransactionalEnd returns an offset above all records and markers of transactions, or 0 if the log has none. It can be too
+// high after Open or a truncation. It takes no lock.
+func (l *Log) TransactionalEnd() int64 { return l.transactionalEnd.Load() }
+
+// findTransactionalEnd sets TransactionalEnd for a log that is not in use yet. A killed process may have left the last
+// batches of a transaction in the page cache.
+func (l *Log) findTransactionalEnd() {
+	for id, p := range l.producers.byID {
+		if p.marker != nil || l.producers.txns.isOpen(id) {
+			l.transactionalEnd.Store(l.next)
+			return
+		}
 	}
 }
 

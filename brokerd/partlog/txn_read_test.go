@@ -99,6 +99,19 @@ func TestATruncatedAbortIsForgotten(t *testing.T) {
 	x.wantCommitted("a=0 end=2")
 }
 
+// The replica must still flush what a killed process has left in the page cache.
+func TestTheTransactionalEndSurvivesAKill(t *testing.T) {
+	x := newTxnLog(t)
+	for i, step := range []func(){func() {}, func() { x.write(1, "a") }, func() { x.end(1, commit) }} {
+		step()
+		before := x.l.TransactionalEnd()
+		x.kill()
+		if after := x.l.TransactionalEnd(); before != int64(i) || after != before {
+			t.Errorf("the transactional end is %d, and %d after a kill; want %d", before, after, i)
+		}
+	}
+}
+
 func TestALostIndexOfAbortsIsRebuilt(t *testing.T) {
 	const name = "00000000000000000002.aborted"
 	build := func() *txnLog {

@@ -92,10 +92,11 @@ func TestAConsumerSessionWaitsForTheLastStableOffset(t *testing.T) {
 		v, err := s.BeginVerification(s.ids[0], partlog.TxnWrite{ProducerID: 7})
 		batch, buildErr := recordbatch.Build([]recordbatch.Record{{TimestampMs: epochZero.UnixMilli()}},
 			recordbatch.BuildOptions{Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 7}})
-		_, appendErr := s.Append(s.ids[0], batch, AppendOptions{LeaderEpoch: -1, Verification: v.Confirmed(3)})
+		a, appendErr := s.Append(s.ids[0], batch, AppendOptions{LeaderEpoch: -1, Verification: v.Confirmed(3)})
 		if err := errors.Join(err, buildErr, appendErr); err != nil {
 			t.Fatal(err)
 		}
+		s.awaitDisk(a)
 		if got := s.want("a new high watermark", 0); len(got[0].Records) > 0 {
 			t.Fatal("I25: got the records of an open transaction")
 		}

@@ -21,7 +21,7 @@ func (m *Manager) laneOf(p *Partition) lane {
 	if _, paced := m.pacedHere(p); paced {
 		return laneCopies
 	}
-	if p.isDurable() {
+	if p.waitsForDisk() {
 		return laneDurable
 	}
 	return laneOrdinary

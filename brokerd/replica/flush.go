@@ -41,15 +41,18 @@ func (s *flushState) stopTimer() {
 }
 
 // durable reports whether records count only once they are on disk. mu must be held.
+//
+// Any partition is durable while it has an unflushed record or marker of a transaction. A lost marker would let the
+// producer's next one decide the records, and a lost record would tear a transaction that commits.
 func (p *Partition) durable() bool {
-	return p.settings.Durable || p.flushing.onlyReplica || p.flushing.complete
+	return p.settings.Durable || p.flushing.onlyReplica || p.flushing.complete || p.log.TransactionalEnd() > p.log.DurableOffset()
 }
 
-// isDurable is durable for callers that do not hold mu.
-func (p *Partition) isDurable() bool {
+// waitsForDisk reports whether the partition is durable, or will be with its next transaction. mu must not be held.
+func (p *Partition) waitsForDisk() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.durable()
+	return p.durable() || p.log.TransactionalEnd() > 0
 }
 
 // countedEnd returns the highest offset that this replica may confirm. mu must be held.

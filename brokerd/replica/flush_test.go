@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -116,6 +117,52 @@ func TestADurableFollowerFetchesOnlyAtItsFlushedOffset(t *testing.T) {
 		if response.diverging == nil {
 			flushThenFetch(4, b.log.EndOffset())
 		}
+	}
+}
+
+func TestATransactionCountsOnlyOnTheDisksOfAllReplicas(t *testing.T) {
+	leader, follower := newTestReplica(t), newTestReplica(t)
+	leader.lead(5, 1, 2)
+	if _, err := follower.becomeFollower(follower.registration(2, 5, 1, 2)); err != nil {
+		t.Fatal(err)
+	}
+	// replicate copies the last batch, and returns the error of the follower's next fetch.
+	replicate := func(a Appended, err error) error {
+		t.Helper()
+		_, copyErr := follower.applyFetch(fetchedData{leaderEpoch: 5, records: leader.fetchAs(2, a.BaseOffset).Records})
+		if err := errors.Join(err, copyErr); err != nil {
+			t.Fatal(err)
+		}
+		leader.fetchAs(2, a.LastOffset+1)
+		_, err = follower.position(5)
+		return err
+	}
+	wantFlushes := func(a Appended, err error) {
+		t.Helper()
+		if err := replicate(a, err); !errors.Is(err, errNotFlushed) {
+			t.Fatalf("I17: the follower confirms offset %d before its flush: %v", a.BaseOffset, err)
+		}
+		follower.runFlush()
+		leader.wantHigh(a.BaseOffset, "before the leader's flush")
+		leader.runFlush()
+		leader.wantHigh(a.LastOffset+1, "after the flush")
+	}
+	batch, err := recordbatch.Build([]recordbatch.Record{{TimestampMs: epochZero.UnixMilli()}}, recordbatch.BuildOptions{
+		Attributes: recordbatch.AttrTransactional, Producer: &recordbatch.Producer{ID: 7},
+	})
+	v, verifyErr := leader.beginVerification(partlog.TxnWrite{ProducerID: 7})
+	if err := errors.Join(err, verifyErr); err != nil {
+		t.Fatal(err)
+	}
+	wantFlushes(leader.Partition.append(batch, AppendOptions{LeaderEpoch: 5, Verification: v.Confirmed(0)}))
+	wantFlushes(leader.appendMarker(recordbatch.Marker{ProducerID: 7}, MarkerOptions{LeaderEpoch: 5}))
+
+	if err := replicate(leader.mustAppend(1), nil); err != nil || leader.flushing.queued || follower.flushing.queued {
+		t.Errorf("a record outside a transaction is flushed: %v", err)
+	}
+	leader.wantHigh(3, "after a record outside a transaction")
+	if !follower.waitsForDisk() {
+		t.Error("the partition changes its fetcher with each transaction")
 	}
 }
 

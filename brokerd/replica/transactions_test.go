@@ -25,7 +25,16 @@ func (s *testManager) transact(id fsm.PartitionID, producer int64, epoch int16) 
 	if err := errors.Join(err, verifyErr, appendErr); err != nil {
 		s.t.Fatal(err)
 	}
+	s.awaitDisk(a)
 	return a.BaseOffset
+}
+
+// awaitDisk waits until the leader has flushed a write of a transaction.
+func (s *testManager) awaitDisk(a Appended) {
+	s.t.Helper()
+	if err := s.AwaitFlushed(s.t.Context(), []Appended{a})[0]; err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 // end appends a coordinator's marker in producer epoch 0.
@@ -33,9 +42,11 @@ func (s *testManager) end(id fsm.PartitionID, producer int64, commit bool) {
 	s.t.Helper()
 	part, _ := s.img.Partition(id)
 	from := partlog.MarkerSource{PrepareOffset: s.open(id).log.EndOffset()}
-	if _, err := s.AppendMarker(id, recordbatch.Marker{ProducerID: producer, Commit: commit}, MarkerOptions{part.LeaderEpoch, from}); err != nil {
+	a, err := s.AppendMarker(id, recordbatch.Marker{ProducerID: producer, Commit: commit}, MarkerOptions{part.LeaderEpoch, from})
+	if err != nil {
 		s.t.Fatal(err)
 	}
+	s.awaitDisk(a)
 }
 
 // replicate reports that broker 2 has the whole log.
@@ -182,6 +193,7 @@ func TestAMarkerNeedsItsLeaderEpochAndItsReplication(t *testing.T) {
 	if done, _ := b.replicated(repeat); done || original.Duplicate || !repeat.Duplicate || b.log.EndOffset() != 1 {
 		t.Fatalf("I28: the repeat is complete: %t, %+v", done, repeat)
 	}
+	b.runFlush()
 	b.fetchAs(2, 1)
 	if done, err := b.replicated(repeat); !done || err != nil {
 		t.Errorf("after the original's replication: %t, %v", done, err)
@@ -240,6 +252,7 @@ func TestAMarkerIsKeptWhileAReplicaIsAway(t *testing.T) {
 			if err := away.fetchFrom(leader); err != nil {
 				t.Fatal(err)
 			}
+			away.flush()
 		}
 	}
 	hasMarker := func() bool {

@@ -62,6 +62,8 @@ type Options struct {
 
 	// script, if not nil, injects the faults instead of a schedule. Its nodes have namespaces and disks of their own.
 	script func(*stage)
+	// defaultTransactionTopics keeps Durable from applying to the topics of Transactions and to __consumer_offsets.
+	defaultTransactionTopics bool
 	// slowdown, if not 0, divides the rates of records and topic changes, so that several runs fit on a small machine.
 	slowdown int
 	// These replace the defaults if they are set: three nodes of each role, and ext4.
@@ -118,7 +120,7 @@ func (r *run) prepare() {
 	client := probeClient(append(admin, kgo.SeedBrokers(seeds...)))
 	r.examiner = newExaminer(&prober{round: client.round}, r.doctor(harness.Binary(r.t), o.Secure), log)
 	r.nemesis = newNemesis(r.system, r.work, r.examiner, log)
-	r.nemesis.transactions = txns
+	r.transactions, r.nemesis.transactions = txns, txns
 }
 
 // startCluster gives the nodes disks and namespaces if a fault needs them.

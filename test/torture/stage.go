@@ -11,6 +11,8 @@ type stage struct {
 	t        testing.TB
 	work     *workload
 	examiner *examiner
+	// transactions is nil without Options.Transactions.
+	transactions *transactional
 }
 
 // must fails the test if the script itself cannot continue.

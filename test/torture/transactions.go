@@ -64,7 +64,7 @@ func (r *run) startTransactions() *transactional {
 		r.must(r.awaitReady(ctx, broker.Name))
 	}
 	w, err := transactions.Start(ctx, transactions.Options{
-		Name: "txn", Seed: o.Seed, Seeds: r.cluster.BootstrapServers(), Proxy: proxy, Replicas: replicas, Durable: o.Durable,
+		Name: "txn", Seed: o.Seed, Seeds: r.cluster.BootstrapServers(), Proxy: proxy, Replicas: replicas, Durable: o.Durable && !o.defaultTransactionTopics,
 		Versions: []transactions.Version{transactions.TV1, transactions.TV2}, Pause: transactionPause, Dial: dial, Racks: racks,
 	})
 	r.must(err)

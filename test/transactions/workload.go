@@ -52,7 +52,7 @@ type Options struct {
 	Versions []Version
 	// Replicas is the replication factor. The internal topics must have the same.
 	Replicas int16
-	// Durable sets flush.messages=1 on all topics, so that transactions must survive a power cut of all brokers.
+	// Durable sets flush.messages=1 on all topics.
 	Durable bool
 	// Racks, if not empty, are those of the brokers. The readers then take turns in them (KIP-392).
 	Racks []string
