@@ -15,7 +15,7 @@ import (
 type CoordinatorTopic struct {
 	// Partitions is the partition count. Default 50.
 	Partitions int32
-	// Replicas is the replication factor. Zero means 3, or the number of brokers if that is smaller.
+	// Replicas is the replication factor. Zero means 3; with fewer brokers, the controller adds the rest as they join.
 	Replicas int16
 	// MinISR is min.insync.replicas of __transaction_state, capped at the replication factor. Default 2.
 	MinISR int16
@@ -75,23 +75,25 @@ func (s *Server) MissingInternalTopics(img *fsm.Image) (names []string) {
 // cluster that is still starting does not get a single replica.
 //
 // A lost record of __transaction_state could tear a transaction, so that topic survives a power failure of all replicas.
-// __consumer_offsets is flushed only for transactions. Other offsets would outlive the application's output, and the
-// application would skip input.
+// A partition of __consumer_offsets is flushed only when a transaction writes to it. Flushed offsets of other applications can
+// outlive their output, and they would skip input.
 func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.CreatableTopic {
 	setDefault(&t.Partitions, coordinatorPartitionsDefault)
 	setDefault(&t.MinISR, coordinatorMinISRDefault)
 	setDefault(&t.SegmentBytes, coordinatorSegmentBytesDefault)
-	if t.Replicas == 0 {
-		for range img.Brokers() {
-			t.Replicas = min(t.Replicas+1, coordinatorReplicasDefault)
-		}
-	}
 	configs := []*controllerv1.TopicConfig{
 		{Key: topicconfig.MaxMessageBytes, Value: proto.String(strconv.Itoa(coordinatorMessageBytesMax))},
 		{Key: topicconfig.CleanupPolicy, Value: proto.String("compact")},
 		{Key: topicconfig.RetentionMs, Value: proto.String("-1")},
 		{Key: topicconfig.RetentionBytes, Value: proto.String("-1")},
 		{Key: topicconfig.SegmentBytes, Value: proto.String(strconv.Itoa(int(t.SegmentBytes)))},
+	}
+	factor := int(t.Replicas)
+	if factor == 0 {
+		t.Replicas, factor = coordinatorReplicasDefault, min(img.NumBrokers(), coordinatorReplicasDefault)
+	}
+	if factor < int(t.Replicas) {
+		configs = append(configs, &controllerv1.TopicConfig{Key: topicconfig.TargetReplicas, Value: proto.String(strconv.Itoa(int(t.Replicas)))})
 	}
 	if name == fsm.TransactionsTopic {
 		configs = append(configs,
@@ -100,5 +102,5 @@ func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.C
 			&controllerv1.TopicConfig{Key: topicconfig.UncleanLeaderElectionEnable, Value: proto.String("false")},
 		)
 	}
-	return &controllerv1.CreatableTopic{Name: name, NumPartitions: t.Partitions, ReplicationFactor: int32(t.Replicas), Configs: configs}
+	return &controllerv1.CreatableTopic{Name: name, NumPartitions: t.Partitions, ReplicationFactor: int32(factor), Configs: configs}
 }

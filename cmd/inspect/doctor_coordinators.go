@@ -44,8 +44,7 @@ func (s *brokerSurvey) uncompactedInternalTopics() (list []*Problem) {
 	return list
 }
 
-// thinInternalTopicNotes names the internal topics that were created before the other brokers had joined. The balancer
-// never changes a replication factor.
+// thinInternalTopicNotes names the internal topics with too few replicas: the factor was set, or they cannot grow yet.
 func (s *brokerSurvey) thinInternalTopicNotes() (notes []string) {
 	const recommended = 3
 	wanted := min(s.image.NumBrokers(), recommended)
@@ -54,9 +53,16 @@ func (s *brokerSurvey) thinInternalTopicNotes() (notes []string) {
 		if !exists {
 			continue
 		}
-		if p, _ := topic.Partition(0); len(p.Replicas) < wanted {
-			notes = append(notes, fmt.Sprintf("%s has replication factor %d, although the cluster has brokers for %d; "+
-				"`skiff reassign plan --replication-factor %d --topic %s` plans the missing replicas", t.name, len(p.Replicas), wanted, wanted, t.name))
+		factor := wanted
+		for _, p := range topic.Partitions() {
+			factor = min(factor, len(p.Replicas))
+		}
+		next := fmt.Sprintf("run `skiff topic alter %s --config %s=%d`", t.name, topicconfig.TargetReplicas, recommended)
+		if topicconfig.TargetReplicasOf(s.image, t.name) > 0 {
+			next = "the controller adds replicas once those brokers are active, accept replicas and have room"
+		}
+		if factor < wanted {
+			notes = append(notes, fmt.Sprintf("%s has replication factor %d, although the cluster has brokers for %d; %s", t.name, factor, wanted, next))
 		}
 	}
 	return notes

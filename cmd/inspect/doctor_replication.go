@@ -242,6 +242,9 @@ func (s *brokerSurvey) durabilityNotes() (notes []string) {
 func (s *brokerSurvey) cappedMinISRNotes() []string {
 	var capped partitionTally
 	for topic := range s.image.Topics() {
+		if topicconfig.TargetReplicasOf(s.image, topic.Name()) > 0 {
+			continue // it grows with the cluster
+		}
 		minISR := int(topicconfig.Of(s.image, nil, topic.Name()).MinInSyncReplicas)
 		for n, p := range topic.Partitions() {
 			if p.RequiredISR(minISR) < minISR {

@@ -240,6 +240,11 @@ func MinInSync(img *fsm.Image, static Static, topic string) int32 {
 	return int32(getInt(img, static, topic, MinInSyncReplicas)) //nolint:gosec // the schema bounds it
 }
 
+// TargetReplicasOf returns the replication factor to which an internal topic still has to grow, or 0.
+func TargetReplicasOf(img *fsm.Image, topic string) int {
+	return int(getInt(img, nil, topic, TargetReplicas))
+}
+
 // UncleanLeaderElection returns the effective value of unclean.leader.election.enable.
 func UncleanLeaderElection(img *fsm.Image, static Static, topic string) bool {
 	v, _ := Effective(img, static, topic, UncleanLeaderElectionEnable)

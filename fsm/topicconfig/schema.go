@@ -29,6 +29,7 @@ const (
 	RetentionMs                 = "retention.ms"
 	SegmentBytes                = "segment.bytes"
 	SegmentMs                   = "segment.ms"
+	TargetReplicas              = "internal.target.replicas"
 	UncleanLeaderElectionEnable = "unclean.leader.election.enable"
 )
 
@@ -178,6 +179,11 @@ var effective = []Key{
 		Name: SegmentMs, ServerName: "log.roll.ms", Type: TypeLong, Default: "604800000",
 		Doc: "How long after its first record a segment is closed by the next append, in milliseconds.",
 		min: 1, max: math.MaxInt64,
+	},
+	{
+		Name: TargetReplicas, Type: TypeInt, Default: "0", Unlisted: true,
+		Doc: "Only for __consumer_offsets and __transaction_state: the controller adds replicas up to this number as brokers join, and then deletes the key.",
+		min: 0, max: math.MaxInt16,
 	},
 	{
 		Name: UncleanLeaderElectionEnable, ServerName: UncleanLeaderElectionEnable, Type: TypeBoolean, Default: "false",

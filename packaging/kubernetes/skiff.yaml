@@ -513,10 +513,8 @@ spec:
             - "--set=auto.create.topics.enable=false"
             - "--set=default.replication.factor=3"
             - "--set=min.insync.replicas=2"
-            - "--set=offsets.topic.replication.factor=3"
             - "--set=sasl.enabled.mechanisms=SCRAM-SHA-512"
             - "--set=super.users=User:admin;User:CN=admin"
-            - "--set=transaction.state.log.replication.factor=3"
           ports:
             - {name: client, containerPort: 9092}
             - {name: internal, containerPort: 9094}

@@ -19,7 +19,7 @@ const (
 
 // Balancer is the soft state of the balancer, which works in rounds (ADR 0126):
 //
-//	CheckBalance             in the event loop   watches the brokers, ends removals, decides whether a plan is due
+//	CheckBalance             in the event loop   watches the brokers, ends removals, grows internal topics, decides whether a plan is due
 //	BalanceInput.Plan        outside it          runs the planner on an image and a copy of the usage
 //	BalancePlan.StartMoves   in the event loop   starts a few moves that are still valid
 //
@@ -67,6 +67,9 @@ func CheckBalance(img *fsm.Image, env *Env) Decision[*BalanceInput] {
 	if img.Confirmed() && img.Level() >= fsm.Level3 {
 		d.Batches, unregistered = env.finishRemovals(s)
 		d.Batches = append(d.Batches, env.markDead(s)...)
+	}
+	if len(d.Batches) == 0 && img.Confirmed() {
+		d.Batches = env.growInternalTopics(s)
 	}
 	basis := planBasis{stance{s.Mode, s.halted != "", s.automatic(), len(s.removing), len(s.dead)}, img.AppliedOffset(), env.UsageReports.Changes()}
 	if len(d.Batches) == 0 && env.Balancer.planDue(s, basis) {

@@ -253,7 +253,7 @@ func checkConfig(resource fsm.ConfigResource, key, value string) *controllerv1.E
 	if err := topicconfig.SchemaOf(resource).Validate(key, value); err != nil {
 		return itemError(code, "%s", err)
 	}
-	return nil
+	return checkTargetReplicas(resource.Name, map[string]string{key: value})
 }
 
 // checkMinISRKept refuses to delete the cluster's min.insync.replicas. Brokers would fall back to their own
@@ -285,8 +285,11 @@ func (c *configuring) checkNewMinISR(resource fsm.ConfigResource, was, now map[s
 }
 
 // checkMinISR refuses a topic's own min.insync.replicas above its replication factor. Kafka accepts the value, and then
-// acknowledges records with fewer copies than it asks for.
+// acknowledges records with fewer copies than it asks for. An internal topic that still grows counts with its target.
 func checkMinISR(configs map[string]string, factor int) *controllerv1.Error {
+	if target, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.TargetReplicas])); err == nil {
+		factor = max(factor, target)
+	}
 	if n, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.MinInSyncReplicas])); err == nil && n > factor {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
 			"%s=%d is larger than the replication factor %d; set at most %[3]d, or give the topic more replicas", topicconfig.MinInSyncReplicas, n, factor)

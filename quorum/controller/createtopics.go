@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -110,7 +111,7 @@ func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTo
 	if err != nil {
 		return refused(err)
 	}
-	if err := checkMinISR(configs, len(partitions[0].replicas)); err != nil {
+	if err := cmp.Or(checkTargetReplicas(t.GetName(), configs), checkMinISR(configs, len(partitions[0].replicas))); err != nil {
 		return refused(err)
 	}
 	if err := c.permit(t.GetName(), configs, partitions); err != nil {

@@ -42,7 +42,7 @@ func AlterReassignments(img *fsm.Image, env *Env, req *controllerv1.AlterReassig
 	if refused != nil {
 		return Decision[*controllerv1.AlterReassignmentsResponse]{Refused: refused}
 	}
-	return Decision[*controllerv1.AlterReassignmentsResponse]{Batches: append(env.markOperatorMoves(img, records), batches...), Reply: reply}
+	return Decision[*controllerv1.AlterReassignmentsResponse]{Batches: slices.Concat(env.markOperatorMoves(img, records), m.endLoweredGrowth(), batches), Reply: reply}
 }
 
 // moving holds the state of one AlterReassignments request.

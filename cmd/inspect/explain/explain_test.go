@@ -265,5 +265,5 @@ func TestAnOffsetsTopicWithOneReplica(t *testing.T) {
 		}}})
 	topic, _ := c.img.Topic(id)
 	p, _ := topic.Partition(0)
-	want(t, Partition(c.f, topic, 0, p), false, []string{"replication factor 1"}, []string{"--replication-factor 3 --topic __consumer_offsets"})
+	want(t, Partition(c.f, topic, 0, p), false, []string{"replication factor 1"}, []string{"alter __consumer_offsets --config internal.target.replicas=3"})
 }

@@ -66,11 +66,11 @@ func (e *Explanation) awaiting(f Facts, p fsm.Partition) {
 	e.needs("or elect a leader without the missing brokers: check skiff quorum awaiting, then run skiff elect --awaiting %s", e.Subject)
 }
 
-// fewInternalReplicas reports an internal topic that was created before the other brokers had joined.
+// fewInternalReplicas reports an internal topic that has too few replicas, and does not grow by itself.
 func (e *Explanation) fewInternalReplicas(f Facts, topic string, p fsm.Partition) {
 	const recommended = 3
 	content := map[string]string{fsm.OffsetsTopic: "committed offsets", fsm.TransactionsTopic: "transactions"}[topic]
-	if content == "" {
+	if content == "" || topicconfig.TargetReplicasOf(f.Image, topic) > 0 {
 		return
 	}
 	wanted := 0
@@ -79,7 +79,7 @@ func (e *Explanation) fewInternalReplicas(f Facts, topic string, p fsm.Partition
 	}
 	if len(p.Replicas) < wanted {
 		e.because("%s have replication factor %d, although the cluster has brokers for %d", content, len(p.Replicas), wanted)
-		e.needs("add replicas: skiff reassign plan --replication-factor %d --topic %s, then skiff reassign apply", wanted, topic)
+		e.needs("add replicas: skiff topic alter %s --config %s=%d", topic, topicconfig.TargetReplicas, recommended)
 	}
 }
 

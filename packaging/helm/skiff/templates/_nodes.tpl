@@ -23,9 +23,11 @@ file in a ConfigMap. So if an update stops at a bad value, the other pods can st
 {{- $given := mergeOverwrite (deepCopy $.Values.config) (index $.Values $role "config" | default dict) }}
 {{- $defaults := dict }}
 {{- if eq $role "broker" }}
-  {{- /* Skiff's own default is lower if a client arrives while some brokers are still starting. */}}
+  {{- /* The internal topics grow to three replicas by themselves. They must not be weaker than the other topics. */}}
   {{- $factor := get $given "default.replication.factor" | default 1 }}
-  {{- $defaults = dict "offsets.topic.replication.factor" $factor "transaction.state.log.replication.factor" $factor }}
+  {{- if gt (int $factor) 3 }}
+    {{- $defaults = dict "offsets.topic.replication.factor" $factor "transaction.state.log.replication.factor" $factor }}
+  {{- end }}
   {{- if $.Values.security.enabled }}
     {{- $defaults = set $defaults "sasl.enabled.mechanisms" "SCRAM-SHA-512" }}
   {{- end }}
