@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd"
@@ -114,7 +115,10 @@ func TestALogThatRecoveryHasCutIsNotElected(t *testing.T) {
 					o.crashInOrder(third, second, first)
 					o.edit(first, damage)
 					o.Start(first)
-					time.Sleep(2 * time.Second)
+					time.Sleep(6 * time.Second)
+					o.Crash(first) // the next recovery finds nothing to cut
+					o.Start(first)
+					time.Sleep(12 * time.Second)
 					o.Start(second)
 					o.Start(third)
 					o.awaitEqualReplicas()
@@ -164,6 +168,29 @@ func TestInSyncFollowersMakeTheLeaderVerifyABatch(t *testing.T) {
 		o.edit(first, func(b []byte) []byte { b[len(b)-2] ^= 1; return b })
 		o.Heal(first)
 		o.Await("the repair", func() bool { return first.Status().Replicas.Repairs == 1 })
+	})
+}
+
+// With min.insync.replicas=3 the replica cannot be repaired, and stays in the ISR.
+func TestALeaderWithoutItsFirstSegmentMakesNoFollowerDelete(t *testing.T) {
+	withDamage(t, "3", func(o *outage, first, _, _ *brokerdtest.Broker) {
+		admin := kadm.NewClient(o.Client())
+		_, err := admin.AlterTopicConfigs(o.t.Context(), []kadm.AlterConfig{{Name: "segment.ms", Value: new("1000")}}, "t")
+		wantError(o.t, "alter", err, nil)
+		time.Sleep(2 * time.Second)
+		o.produce()
+		o.stopCleanly(first)
+		segments, _ := filepath.Glob(filepath.Join(first.Dir, "partitions", "*", "*.log"))
+		if len(segments) != 2 || os.Remove(segments[0]) != nil {
+			o.t.Fatalf("cannot remove the first of %q", segments)
+		}
+		o.Start(first)
+		o.AwaitISR("t", 0, 1, 2, 3)
+		epoch := o.Partition("t", 0).LeaderEpoch
+		_, err = admin.ElectLeaders(o.t.Context(), kadm.ElectPreferredReplica, kadm.TopicsSet{"t": {0: {}}})
+		wantError(o.t, "elect", err, nil)
+		o.Await("it has led and handed over", func() bool { return o.Partition("t", 0).LeaderEpoch == epoch+2 })
+		o.checkNothingIsLost()
 	})
 }
 

@@ -49,13 +49,16 @@ func (l *Log) loadDamage() error {
 		return err
 	}
 	if len(body) >= 8 {
-		if offset := int64(binary.BigEndian.Uint64(body)); offset >= l.StartOffset() && offset < l.next {
+		if offset := int64(binary.BigEndian.Uint64(body)); offset >= l.StartOffset() && (offset < l.next || offset == l.StartOffset() && offset > 0) {
 			l.recovered.Damage = &Damage{offset, errors.New(string(body[8:]))}
 			return nil
 		}
 	}
-	return removeFile(l.opts.FS, name)
+	return l.ForgetDamage()
 }
+
+// ForgetDamage removes the file of Damage.Save.
+func (l *Log) ForgetDamage() error { return removeFile(l.opts.FS, filepath.Join(l.dir, DamagedName)) }
 
 // Cut reports whether the log has the cut mark.
 func (l *Log) Cut() bool { return l.wasCut.Load() }

@@ -50,7 +50,7 @@ func TestRecoveryKeepsNoFlippedBitAndItsMarkOutlivesACrash(t *testing.T) {
 	eachFlip(t, func(x *txnLog, at int, whole []byte) {
 		epoch, _ := x.l.LatestEpoch()
 		var saved bytes.Buffer
-		x.opts.EpochLimit, x.opts.SaveTail = epoch+1, func(tail partlog.IntactTail) { x.must(tail.Write(&saved)) }
+		x.opts.EpochLimit, x.opts.SaveTail = epoch+1, func(tail partlog.IntactTail) error { return tail.Write(&saved) }
 		x.kill()
 		x.kill()
 		if !x.l.Cut() || !bytes.HasPrefix(whole, get(t, x.disk, firstSegment)) {

@@ -53,6 +53,7 @@ func (l *Log) prepareDir() ([]string, error) {
 			err = removeFile(fsys, filepath.Join(l.dir, name))
 		case name == cutName:
 			l.wasCut.Store(true)
+			l.recovered.CutBefore = true
 		case name == removingName:
 			err = finishRemoval(fsys, l.dir)
 		case IsJournalMark(name):

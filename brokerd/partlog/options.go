@@ -60,8 +60,8 @@ type Options struct {
 	// Suspect, if not nil, is called when a scan meets an invalid batch. It must not block. A concurrent truncation can be
 	// the cause, so the caller checks the offset with Log.Verify.
 	Suspect func(topicID [16]byte, partition int32, offset int64)
-	// SaveTail, if not nil, is called before recovery removes valid batches.
-	SaveTail func(IntactTail)
+	// SaveTail, if not nil, is called before recovery removes valid batches. An error fails Open.
+	SaveTail func(IntactTail) error
 	// EpochLimit, if positive, is a leader epoch that no leader has reached. Recovery uses it to check the last batch.
 	EpochLimit int32
 }

@@ -382,6 +382,11 @@ func (r *recovery) updateMeta() error {
 	if err := l.SetCut(l.Cut() || l.recovered.CutAt != NoOffset); err != nil { // the new file hides a loss
 		return err
 	}
+	if d := l.recovered.Damage; d != nil {
+		if err := unlessNoSpace(d.Save(l.opts.FS, l.dir)); err != nil {
+			return err
+		}
+	}
 	v := l.view.Load()
 	markHarmless := !r.meta.clean || l.next > r.meta.end && r.producers != nil
 	if r.known && markHarmless && r.meta.recoveryPoint <= l.next && r.meta.start == v.start {
@@ -405,5 +410,5 @@ func (r *Recovered) lostTail(end, recoveryPoint int64) {
 // lostHead reports that the segments between the log start offset and first are missing.
 func (r *Recovered) lostHead(start, first int64) {
 	r.Reason = fmt.Sprintf("the first segment begins at offset %d, but the log start offset is %d", first, start)
-	r.CutAt, r.LostTo, r.LostHead = start, first-1, true
+	r.CutAt, r.LostTo, r.Damage = start, first-1, &Damage{first, errors.New(r.Reason)}
 }

@@ -32,7 +32,7 @@ func (r *recovery) lostTo(bad int, position int64) (_ int64, err error) {
 		return nil
 	})
 	if save := r.log.opts.SaveTail; err == nil && t.Bytes > 0 && save != nil {
-		save(t)
+		err = save(t)
 	}
 	return t.Last, err
 }

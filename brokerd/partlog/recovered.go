@@ -25,9 +25,10 @@ type Recovered struct {
 	// JournalMissing is true if the log was using a journal that is missing or damaged now, or could not take its entries.
 	// After a power cut, the log may lack durable records.
 	JournalMissing bool
-	// LostHead is true if the first segments are missing.
-	LostHead bool
-	// Damage is what an earlier process has saved, or nil.
+	// CutBefore is true if the log had the cut mark already.
+	CutBefore bool
+	// Damage is what an earlier process has saved, or nil. Missing first segments are damage at the new start offset,
+	// because fetching does not bring them back.
 	Damage *Damage
 }
 

@@ -111,7 +111,7 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) 
 	if c.NewLeaderEpoch {
 		m.fetchers.release(p.id)
 	}
-	if m.trackRepair(p, c.New); p.log.Cut() {
+	if m.trackRepair(p, c.New); p.cutPending() {
 		return // it was opened after the broker was unfenced; the report ends this leader epoch
 	}
 	if err := p.becomeLeader(m.registration(c, img)); err != nil {
@@ -244,7 +244,9 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.host, p.dir = d.host, d
 	p.settings, p.retained = s, limitsOf(s)
-	p.noteRecovery()
+	if damage := log.Recovered().Damage; damage != nil {
+		p.noteDamage(damage)
+	}
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // A replica is damaged only when its own broker has read the damage from its own disk. This file finds damage, and
@@ -29,6 +30,15 @@ func (p *Partition) noteDamage(d *partlog.Damage) {
 		p.recheckPosition()
 		p.repairs.add(p.id, offsetRange{})
 	}
+}
+
+// forgetTruncatedDamage ends the damage if a truncation has removed it. roleLock must be held.
+func (p *Partition) forgetTruncatedDamage() error {
+	if d := p.damaged(); d == nil || d.Offset < p.log.EndOffset() || d.Offset == p.log.StartOffset() && d.Offset > 0 {
+		return nil // the last case can be missing first segments
+	}
+	p.damage.Store(nil)
+	return p.log.ForgetDamage()
 }
 
 // readFailed takes the directory offline, unless the cause is a closed log, a corrupt batch or a lack of file
@@ -76,17 +86,20 @@ func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string
 	if part, ok := img.Partition(id); ok && m.continuesPast && img.Confirmed() && !part.AwaitingInventory {
 		opts.EpochLimit = part.LeaderEpoch + 1
 	}
-	opts.SaveTail = func(intact partlog.IntactTail) {
+	opts.SaveTail = func(intact partlog.IntactTail) (err error) {
 		t := stray.Tail{ID: id, Topic: topic, First: intact.First, Last: intact.Last, LeaderEpoch: stray.CutByRecovery, Since: time.Now()}
-		err := d.checkFits(intact.Bytes)
-		if err == nil {
+		logger := m.logger.With("topic", topic, "partition", id.Partition, "first_offset", t.First, "last_offset", t.Last)
+		full := d.checkFits(intact.Bytes + 2*d.space.reserve()) // the replica must still be able to fetch them again
+		if full == nil {
 			t.Path, err = stray.SaveTail(d.host.tails.fs, d.host.tails.dir, t, t.LeaderEpoch, intact.Write)
 		}
-		if err != nil { // the broker must start to free space
-			m.logger.Error("cannot save the valid batches behind the damage", "topic", topic, "partition", id.Partition, "error", err)
-			return
+		if full != nil || disk.IsFull(err) { // the broker must start to free space
+			logger.Error("no space to save the valid batches behind the damage", "error", errors.Join(full, err))
+			return nil
+		} else if err == nil {
+			logger.Warn("saved the valid batches behind the damage", "path", t.Path)
 		}
-		m.logger.Warn("saved the valid batches behind the damage", "topic", topic, "partition", id.Partition, "path", t.Path)
+		return err
 	}
 	return opts
 }
@@ -97,24 +110,12 @@ func (m *Manager) markLoss(id fsm.PartitionID, log *partlog.Log) error {
 	short := m.checkpointed[id] > log.EndOffset() // committed records are missing
 	// The torn write of an only replica has no other log to rank below.
 	torn := log.Recovered().CutAt != partlog.NoOffset && log.Recovered().LostTo == partlog.NoOffset
-	cut := short || log.Cut() && (len(part.Replicas) > 1 || !torn)
-	if err := log.SetCut(cut); err != nil {
+	// A replica that is still electable has not lost power, so a torn write is an unlikely cause.
+	cut := log.Recovered().CutBefore || electable(&part, m.cfg.NodeID) && (short || log.Cut() && (len(part.Replicas) > 1 || !torn))
+	if err := log.SetCut(cut); err != nil || !short && !cut {
 		return err
 	}
-	// A replica that is still electable has not lost power, so a torn write is an unlikely cause.
-	if short || cut && electable(&part, m.cfg.NodeID) {
-		return log.SetComplete(false)
-	}
-	return nil
-}
-
-// noteRecovery notes the damage that Open has found. Fetching brings back a lost end, but not a lost beginning.
-func (p *Partition) noteRecovery() {
-	if r, start := p.log.Recovered(), p.log.StartOffset(); r.Damage != nil {
-		p.noteDamage(r.Damage)
-	} else if r.LostHead && start < p.log.EndOffset() {
-		p.noteDamage(&partlog.Damage{Offset: start, Err: errors.New(r.Reason)})
-	}
+	return log.SetComplete(false)
 }
 
 // electable reports whether the controller may elect a broker's replica without comparing the logs.
@@ -122,11 +123,17 @@ func electable(p *fsm.Partition, broker int32) bool {
 	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker)
 }
 
-// checkCut has a cut log reported while it is electable, and removes its mark afterwards.
+// cutPending reports whether the controller may still take a cut log for a whole one.
+func (p *Partition) cutPending() bool { return p.log.Cut() && !p.cutRecorded.Load() }
+
+// checkCut has a cut log reported while it is electable. The mark stays for the inventory until the partition has a leader.
 func (m *Manager) checkCut(p *Partition, part *fsm.Partition) {
-	if p.log.Cut() && electable(part, m.cfg.NodeID) {
+	if p.cutPending() && electable(part, m.cfg.NodeID) {
 		m.repairs.add(p.id, offsetRange{})
-	} else if err := p.log.SetCut(false); err != nil {
+		return
+	}
+	p.cutRecorded.Store(true)
+	if err := p.log.SetCut(p.log.Cut() && part.Leader == noLeader); err != nil {
 		p.dir.fail(err)
 	}
 }
@@ -134,5 +141,5 @@ func (m *Manager) checkCut(p *Partition, part *fsm.Partition) {
 // CutsRecorded reports whether the controller has recorded all logs that recovery has cut. Until then the broker must stay
 // fenced, or such a log could be elected (I24).
 func (m *Manager) CutsRecorded() bool {
-	return !slices.ContainsFunc(m.openPartitions(), func(p *Partition) bool { return p.log.Cut() && !p.offline() })
+	return !slices.ContainsFunc(m.openPartitions(), func(p *Partition) bool { return p.cutPending() && !p.offline() })
 }

@@ -103,7 +103,9 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 		return truncation{}, err
 	}
 	t, err := p.updateLog(c)
-	t.kept = kept
+	if t.kept = kept; err == nil && t.to < t.from {
+		err = p.forgetTruncatedDamage()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {

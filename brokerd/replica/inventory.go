@@ -263,7 +263,7 @@ func (p *Partition) inventory() *controllerv1.ReplicaInventory {
 	return &controllerv1.ReplicaInventory{
 		TopicId: p.id.Topic.Bytes(), PartitionId: p.id.Partition, LastLeaderEpoch: p.log.LastRecordEpoch(), GreatestLeaderEpoch: greatest,
 		LogStartOffset: p.log.StartOffset(), LogEndOffset: p.log.EndOffset(), Clean: !p.log.Recovered().Unclean, Complete: p.log.Complete(),
-		Damaged: p.damaged() != nil,
+		Damaged: p.damaged() != nil || p.log.Cut(),
 	}
 }
 

@@ -49,6 +49,8 @@ type Partition struct {
 	damage      atomic.Pointer[partlog.Damage]
 	savedDamage *partlog.Damage
 	watched     atomic.Pointer[sentRegion]
+	// cutRecorded is for cutPending.
+	cutRecorded atomic.Bool
 
 	mu sync.Mutex
 	// mu guards the following. At most one of leader and follower is set. Both are nil during a role change, after a

@@ -121,6 +121,9 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 		}
 		p.describe(res)
 	}
+	if d := p.damaged(); d != nil && d.Offset == res.LogStartOffset {
+		res.LogStartOffset = min(d.Offset, f.LogStartOffset) // the first segments may be lost, and the follower must keep its own
+	}
 	res.caughtUp = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(caller.replicaID, caller.replicaEpoch, end)
 	return proposal, end, nil
 }

@@ -52,7 +52,7 @@ func (r *repairs) add(id fsm.PartitionID, suspect offsetRange) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.due[id] == (offsetRange{}) {
+	if r.due[id] == (offsetRange{}) || suspect.to == suspect.from+1 { // a scan reports only once, and a consumer retries
 		r.due[id] = suspect
 	}
 	signal(r.wake)
@@ -109,7 +109,7 @@ func (m *Manager) examine(id fsm.PartitionID, suspect offsetRange) *controllerv1
 	}
 	report := &controllerv1.DamagedReplica{
 		TopicId: id.Topic.Bytes(), PartitionId: id.Partition, PartitionEpoch: part.PartitionEpoch,
-		Cut: p.log.Cut() && electable(&part, m.cfg.NodeID),
+		Cut: p.cutPending() && electable(&part, m.cfg.NodeID),
 	}
 	d := p.damaged()
 	if d != nil || report.GetCut() {
@@ -130,7 +130,7 @@ func (m *Manager) examine(id fsm.PartitionID, suspect offsetRange) *controllerv1
 func (p *Partition) saveDamage(d *partlog.Damage) {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
-	if failed := p.failure.Load(); d == p.savedDamage || failed != nil && errors.Is(*failed, ErrUnknownPartition) {
+	if failed := p.failure.Load(); d == p.savedDamage || d != p.damaged() || failed != nil && errors.Is(*failed, ErrUnknownPartition) {
 		return
 	}
 	p.savedDamage = d
@@ -203,7 +203,11 @@ func (m *Manager) openFollower(c fsm.LocalPartition, img *fsm.Image) (*Partition
 		m.repairs.notBefore = time.Now().Add(repairPause)
 		m.repairs.mu.Unlock()
 	}
-	return m.getOrOpen(c)
+	p, err = m.getOrOpen(c)
+	if id := m.placementOf(c).id; errors.Is(err, partlog.ErrCorruptBatch) && !slices.Contains(m.openRetries.ids, id) {
+		m.openRetries.ids = append(m.openRetries.ids, id) // until the disk has room
+	}
+	return p, err
 }
 
 // isBefore reports whether the replica has had no role in leaderEpoch.

@@ -199,8 +199,13 @@ func (l *liveLogs) String() string {
 	return "log end offsets: " + strings.Join(parts, ", ")
 }
 
-// missing returns the last in-sync replicas whose logs are unknown, including those that were fenced late.
+// missing returns the last in-sync replicas whose logs are unknown, including those that were fenced late. If the
+// best log so far is damaged or cut, any other replica may have what it lacks, so all of them count.
 func (l *liveLogs) missing() []int32 {
+	winner := l.recoveryWinner()
+	if slices.ContainsFunc(l.reported, func(r reportedReplica) bool { return r.broker == winner && r.held.damaged }) {
+		return slices.DeleteFunc(slices.Clone(l.p.Replicas), l.hasReported)
+	}
 	return slices.DeleteFunc(slices.Clone(l.p.Replicas), func(id int32) bool {
 		return !slices.Contains(l.fencedLate, id) && (!mayHaveAllRecords(l.p, id) || l.hasReported(id))
 	})

@@ -157,7 +157,7 @@ type replicaLog struct {
 	unreadable bool
 	// complete is true if the log has every record that its replica has confirmed, even after a power failure (I35).
 	complete bool
-	// damaged is true if some records cannot be read.
+	// damaged is true if some records cannot be read, or were cut off without a power failure.
 	damaged bool
 	// stray is nil if the replica is assigned to the broker.
 	stray *controllerv1.StrayReplica
