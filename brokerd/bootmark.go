@@ -13,7 +13,6 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -110,7 +109,7 @@ func (ds *directories) distrustCopies(logFS partlog.FS, logger hclog.Logger) {
 	for _, d := range ds.online() {
 		m, marked := readBootMark(filepath.Join(d.path, bootFile))
 		changed, err := changedNs(d.meta.path)
-		if d.meta.Level < fsm.Level3 || marked && err == nil && m.MetaChangedNs == changed {
+		if marked && err == nil && m.MetaChangedNs == changed {
 			continue
 		}
 		var removed int

@@ -24,7 +24,7 @@ func TestStartsWithoutARegistrationKeepCompleteMarksAndClaimNothing(t *testing.T
 		ds.distrustCopies(nil, hclog.NewNullLogger())
 		since, err := ds.checkBootMarks(boot)
 		if i == 0 {
-			err = errors.Join(err, ds.list[0].raiseLevel(fsm.Level3, boot), os.MkdirAll(filepath.Dir(mark), 0o700), os.WriteFile(mark, nil, 0o600))
+			err = errors.Join(err, os.MkdirAll(filepath.Dir(mark), 0o700), os.WriteFile(mark, nil, 0o600))
 		} else if since != unknownEpoch {
 			t.Errorf("start %d claims all writes since broker epoch %d", i, since)
 		}

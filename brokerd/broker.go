@@ -71,9 +71,6 @@ type Broker struct {
 	// outOfSync says why this process has not been in sync yet. It is nil from the first time that it was.
 	outOfSync atomic.Pointer[string]
 
-	// level is the highest level of skiff.version in a meta file or in an image.
-	level atomic.Int32
-
 	// identityWriter is the semaphore of changeIdentity.
 	identityWriter chan struct{}
 
@@ -129,7 +126,6 @@ func Open(cfg Config) (_ *Broker, err error) {
 	if b.directories, err = openDirectories(cfg.Dirs, cfg.MetadataDir, cfg.NodeID); err != nil {
 		return nil, err
 	}
-	b.level.Store(b.directories.level())
 	b.restrictFiles()
 	if err := b.bind(); err != nil {
 		return nil, err
@@ -150,7 +146,7 @@ func Open(cfg Config) (_ *Broker, err error) {
 	return b, nil
 }
 
-// restrictFiles removes the permissions that older versions gave to other users.
+// restrictFiles removes the permissions of other users, for example after a directory was copied.
 func (b *Broker) restrictFiles() {
 	for _, d := range b.directories.online() {
 		disk.MakePrivate(b.logger, d.path, metaFile, disk.LockFile, cleanFile, bootFile, "high-watermarks", stray.PartitionsDir, stray.Dir, stray.AgesFile,
@@ -244,7 +240,7 @@ func (b *Broker) assemble() (err error) {
 	}
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
-		Replicas: b.replicas, StoredLevel: b.level.Load, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
+		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
 		Transactions: b.transactions, Verifier: b.verifier, Markers: markerWriter, TransactionsTopic: b.cfg.TransactionsTopic,
 		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits, Series: b.cfg.Series,
 		Rack: b.cfg.Rack, FollowerReads: b.cfg.FollowerReads,

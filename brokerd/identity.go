@@ -22,8 +22,8 @@ const (
 	metaMagic  = "SBMT"
 	cleanFile  = "clean-stop"
 	cleanMagic = "SBCS"
-	// metaFormat is the newest version of the meta file. Version 2 adds the level. Newer versions are rejected.
-	metaFormat   = 2
+	// metaFormat is the version of the meta file. Development builds wrote the lower ones.
+	metaFormat   = 3
 	cleanFormat  = 1
 	metaBytesMax = 64 << 10
 )
@@ -36,11 +36,8 @@ type meta struct {
 	DirectoryID string `json:"directory_id"`
 	// ClusterID is empty until the broker first reaches a quorum. It is stored before the broker registers.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Level is the highest level of skiff.version that the broker has seen. It is 0 for level 1.
+	// Level is the highest level of skiff.version that the broker has seen. It is 0 for the first level.
 	Level int32 `json:"level,omitempty"`
-	// Journal is true if the directory may have a journal and complete marks. Builds of level 3 that would ignore those
-	// refuse the unknown field.
-	Journal bool `json:"journal,omitempty"`
 
 	directory fsm.UUID
 	path      string
@@ -72,7 +69,7 @@ func readMeta(dir string) (*meta, error) {
 	case err != nil:
 		return nil, refuseMeta(m.path, err)
 	}
-	if err := refuseNewer(m.path, version, payload); err != nil {
+	if err := refuseUnsupported(m.path, version, payload); err != nil {
 		return nil, err
 	}
 	return m, m.parse(payload)
@@ -153,7 +150,7 @@ func (m *meta) save() error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
-	if err := disk.WriteSealed(m.path, metaMagic, m.format(), append(payload, '\n')); err != nil {
+	if err := disk.WriteSealed(m.path, metaMagic, metaFormat, append(payload, '\n')); err != nil {
 		return exit.Refused(disk.MakeWritableHint(), "cannot write %s: %w", m.path, err)
 	}
 	return nil

@@ -13,35 +13,22 @@ import (
 //
 // A failure is only logged, and the next start tries again. The controller refuses to register an older build anyway.
 func (b *Broker) storeLevel(level int32) {
-	if level <= max(fsm.Level1, b.storedLevel) {
+	if level <= max(fsm.FirstLevel, b.storedLevel) {
 		return
 	}
 	b.storedLevel = level
-	b.level.Store(max(level, b.level.Load()))
 	b.warnOnError("failed to store the feature level", b.changeIdentity(func() (err error) {
 		online := map[string]bool{}
 		for _, d := range b.replicas.Directories() {
 			online[d.Path] = d.Err == nil
 		}
 		for _, d := range b.directories.online() {
-			if !online[d.path] {
-				continue
-			}
-			failed := d.raiseLevel(level, b.cfg.BootID)
-			if err = errors.Join(err, failed); failed == nil && level >= fsm.Level3 {
-				b.replicas.AllowJournal(d.path)
+			if online[d.path] {
+				err = errors.Join(err, d.raiseLevel(level, b.cfg.BootID))
 			}
 		}
 		return err
 	}))
-}
-
-// level returns the highest level in the meta files.
-func (ds *directories) level() (level int32) {
-	for _, d := range ds.online() {
-		level = max(level, d.meta.Level)
-	}
-	return level
 }
 
 // changeIdentity runs do while no other goroutine writes a meta file or a boot mark.
@@ -54,12 +41,10 @@ func (b *Broker) changeIdentity(do func() error) error {
 // raiseLevel stores a higher level in the meta file. That invalidates the boot mark, so it writes the mark again. A
 // crash in between counts as a power failure, which is safe.
 func (d *directory) raiseLevel(level int32, bootID string) error {
-	level = max(level, d.meta.Level)
-	journal := level >= fsm.Level3
-	if level == d.meta.Level && journal == d.meta.Journal {
+	if level <= d.meta.Level {
 		return nil
 	}
-	d.meta.Level, d.meta.Journal = level, journal
+	d.meta.Level = level
 	if err := d.meta.save(); err != nil || d.intactSince == unknownEpoch {
 		return err
 	}
@@ -68,17 +53,12 @@ func (d *directory) raiseLevel(level int32, bootID string) error {
 	return d.markBoot(bootID, since)
 }
 
-// format returns the oldest file version that can hold m.
-func (m *meta) format() uint32 {
-	if m.Level > fsm.Level1 {
-		return metaFormat
-	}
-	return 1
-}
-
-// refuseNewer fails if a meta file has a level or a version that this build does not support. It ignores all other
+// refuseUnsupported fails if a meta file has a level or a version that this build does not support. It ignores all other
 // fields, because a newer build may have added some.
-func refuseNewer(path string, version uint32, payload []byte) error {
+func refuseUnsupported(path string, version uint32, payload []byte) error {
+	if version < metaFormat {
+		return exit.Refused(fsm.DevelopmentBuildFix, "%s %w; nothing was touched", path, fsm.ErrDevelopmentBuild)
+	}
 	const fix = "start the newer version again"
 	var file meta
 	if json.Unmarshal(payload, &file) == nil {

@@ -320,7 +320,7 @@ func (img *Image) sumObjects() sum {
 	for t := range img.Topics() {
 		objects = objects.add(topicSum(t.id, t.name))
 		for i, p := range t.Partitions() {
-			objects = objects.add(p.sum(PartitionID{Topic: t.id, Partition: i}, img.digestVersion))
+			objects = objects.add(p.sum(PartitionID{Topic: t.id, Partition: i}))
 		}
 	}
 	return objects

@@ -143,11 +143,8 @@ func breakPartition(f func(*Partition)) func(*Image) {
 }
 
 // soundImage returns a valid image with many kinds of objects.
-func soundImage(tb reporter) *Image { return soundImageBy(tb, NewestDigest) }
-
-func soundImageBy(tb reporter, digest DigestVersion) *Image {
+func soundImage(tb reporter) *Image {
 	w := newWorld(tb)
-	w.digest = digest
 	w.claim(101, 1)
 	for id := int32(1); id <= 6; id++ {
 		w.addBroker(id)

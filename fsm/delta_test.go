@@ -82,7 +82,7 @@ func oneRecord(tb reporter, w *world, kind string) []record {
 		"Config":                   {"config key=k value=v"},
 		"ProducerIDs":              {"producer-ids broker=1 epoch=2 next=1000"},
 		"ControllerRegistered":     {"controller node=101 incarnation=5"},
-		"QuorumVoter":              {"feature name=skiff.version level=2", "voter node=104 directory=4 address=c4:9093"},
+		"QuorumVoter":              {"voter node=104 directory=4 address=c4:9093"},
 		"LineageConfirmed":         {"lineage-confirmed"},
 		"RecoveryElected":          {"recovery-elected topic=10 leader=1 missing=2"},
 		"FeatureLevel":             {"feature name=f level=1"},
@@ -91,9 +91,9 @@ func oneRecord(tb reporter, w *world, kind string) []record {
 		"AccessControlEntry":       {"acl id=1 name=foo"},
 		"UserScramCredential":      {"scram user=ann"},
 		"DelegationToken":          {"token id=t"},
-		"DeniedCertificate":        {"feature name=skiff.version level=3", "deny name=User:eve"},
-		"RemoveDeniedCertificate":  {"feature name=skiff.version level=3", "deny name=User:eve", "allow name=User:eve"},
-		"BalanceMark":              {"feature name=skiff.version level=3", "mark kind=1 broker=2"},
+		"DeniedCertificate":        {"deny name=User:eve"},
+		"RemoveDeniedCertificate":  {"deny name=User:eve", "allow name=User:eve"},
+		"BalanceMark":              {"mark kind=1 broker=2"},
 		"ClearElr":                 {"change topic=10 isr=1 elr=2", "clear-elr topic=t"},
 	}
 	for added, line := range map[string]string{"AccessControlEntry": "remove-acl id=1", "UserScramCredential": "remove-scram user=ann", "DelegationToken": "remove-token id=t"} {

@@ -7,8 +7,6 @@ import (
 	"math/bits"
 
 	"github.com/zeebo/xxh3"
-
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 // Digest is the checksum of an image. Nodes compare digests to detect that their state has diverged (I1). It protects
@@ -34,22 +32,6 @@ func (d Digest) String() string { return hex.EncodeToString(d[:]) }
 
 // Prefix returns the first 8 bytes as a big-endian number. Envelopes carry it as digest_before.
 func (d Digest) Prefix() uint64 { return binary.BigEndian.Uint64(d[:8]) }
-
-// DigestVersion returns how the image is hashed. A build that does not know the version cannot follow the metadata.
-func (img *Image) DigestVersion() DigestVersion { return img.digestVersion }
-
-// DigestVersion selects the hash function for partitions. All other objects use SHA-256.
-type DigestVersion int32
-
-const (
-	// digestSHA256 is used by lineages that older builds started.
-	digestSHA256 DigestVersion = iota
-	// digestXXH3 is ten times faster. That matters when a broker fails and many partitions change at once (ADR 0040).
-	digestXXH3
-
-	// NewestDigest is the version for new lineages. A lineage never changes its version, so all nodes agree on it.
-	NewestDigest = digestXXH3
-)
 
 // sum is a Digest in the form of a 128-bit integer.
 type sum struct{ hi, lo uint64 }
@@ -104,8 +86,8 @@ const (
 // bytes as replicas [1] with ISR [2 1].
 //
 // This encoding is in effect a disk format, because every snapshot stores a digest. If a field is moved or added
-// unconditionally, all existing snapshots fail verification. Broker.sum shows how to add one. TestDigestIsFixed pins
-// the result.
+// unconditionally, all existing snapshots fail verification. So hash a field of a later level only when it is set.
+// TestDigestIsFixed pins the result.
 type canonical []byte
 
 // canonicalBuf is large enough for most objects.
@@ -170,11 +152,9 @@ func (c canonical) sum() sum {
 	return sum{hi: binary.BigEndian.Uint64(h[0:8]), lo: binary.BigEndian.Uint64(h[8:16])}
 }
 
-// sumBy hashes a partition with the function that v selects.
-func (c canonical) sumBy(v DigestVersion) sum {
-	if v == digestSHA256 {
-		return c.sum()
-	}
+// fastSum is ten times faster than sum. That matters when a broker fails and many partitions change at once. It is not
+// for objects with secrets, because digests are public (ADR 0040).
+func (c canonical) fastSum() sum {
 	h := xxh3.Hash128(c)
 	return sum{hi: h.Hi, lo: h.Lo}
 }
@@ -192,11 +172,8 @@ func (b *Broker) sum() sum {
 	c = c.bool(b.Fenced)
 	c = c.bool(b.InControlledShutdown)
 	c = c.uuids(b.Directories)
-	if len(b.CordonedDirectories) > 0 || b.Hold != metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED {
-		// These fields were added later. Hashing them only when set keeps the digests of older images valid.
-		c = c.uuids(b.CordonedDirectories)
-		c = c.int32(int32(b.Hold))
-	}
+	c = c.uuids(b.CordonedDirectories)
+	c = c.int32(int32(b.Hold))
 	return c.sum()
 }
 
@@ -222,7 +199,7 @@ func topicSum(id UUID, name string) sum {
 
 // sum hashes a partition together with its id. Without the id, two partitions could swap their states and leave the
 // digest unchanged. It hashes the unpacked form, so the layout of slot is free to change.
-func (p *Partition) sum(id PartitionID, v DigestVersion) sum {
+func (p *Partition) sum(id PartitionID) sum {
 	var buf canonicalBuf
 	c := newCanonical(buf[:], partitionObject)
 	c = c.uuid(id.Topic)
@@ -239,10 +216,8 @@ func (p *Partition) sum(id PartitionID, v DigestVersion) sum {
 	c = c.int32s(p.ELR)
 	c = c.int32s(p.LastKnownELR)
 	c = c.uuids(p.Directories)
-	if p.UncleanEpoch != 0 { // so that the digests of earlier levels stay the same
-		c = c.int32(p.UncleanEpoch)
-	}
-	return c.sumBy(v)
+	c = c.int32(p.UncleanEpoch)
+	return c.fastSum()
 }
 
 func configSum(r ConfigResource, e ConfigEntry) sum {
@@ -296,12 +271,6 @@ func (g *guard) sum() sum {
 	c = c.uuid(g.claim.Nonce)
 	c = c.int64(g.lastBatchTimeMs)
 	c = c.int64(g.nextProducerID)
-	if g.unconfirmed {
-		// This field was added later. Hashing it only when set keeps the digests of older images valid.
-		c = c.bool(true)
-	}
-	if g.digestVersion != digestSHA256 {
-		c = c.int32(int32(g.digestVersion))
-	}
+	c = c.bool(g.unconfirmed)
 	return c.sum()
 }

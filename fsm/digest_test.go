@@ -8,49 +8,9 @@ import (
 
 // TestDigestIsFixed pins the canonical encoding: two builds of one cluster compare digests, so it may never change.
 func TestDigestIsFixed(t *testing.T) {
-	for version, want := range map[DigestVersion]string{
-		digestSHA256: "dc427e04ff785abf7249d1abbbdc209c",
-		digestXXH3:   "46e45ee834bf51aee5814b3dbcb9c271",
-	} {
-		if got := soundImageBy(t, version).Digest().String(); got != want {
-			t.Errorf("version %d: the digest of a fixed image is %s, want %s: a node of this build would raise an alarm at every other", version, got, want)
-		}
-	}
-}
-
-// Only the first claim sets the digest version, also after a restore by an older build. An unknown version is rejected.
-func TestALineageKeepsItsDigest(t *testing.T) {
-	for _, first := range []DigestVersion{digestSHA256, digestXXH3} {
-		w := newWorld(t)
-		w.digest = first
-		randomHistory(w, 5, 80)
-		for _, w.digest = range []DigestVersion{digestSHA256, digestXXH3} {
-			w.claim(102, w.img.ControllerEpoch()+1)
-			if w.img.digestVersion != first {
-				t.Fatalf("a later claim made digest version %d of %d", w.img.digestVersion, first)
-			}
-		}
-		mustBeSound(t, w.img)
-	}
-	old := newWorld(t)
-	old.digest = digestSHA256
-	randomHistory(old, 5, 80)
-	born, err := StartLineage(old.img, LineageParams{ClusterID: old.img.ClusterID(), UUID: uuid(2)})
-	if err != nil || born.digestVersion != NewestDigest {
-		t.Fatalf("a new lineage has digest version %d: %v", born.digestVersion, err)
-	}
-	born.digestVersion = digestSHA256 // as an older build writes it
-	born.objects = born.sumObjects()
-	born.seal()
-	w := &world{tb: t, img: born, digest: NewestDigest}
-	w.claim(101, born.EpochBase()+1)
-	if w.img.digestVersion != NewestDigest {
-		t.Fatal("the first claim of the lineage changed nothing")
-	}
-	mustBeSound(t, w.img)
-	w.img, w.digest = newWorld(t).img, NewestDigest+1
-	if r := w.apply(w.claimEntry(101, 1)); r.Outcome != Broken {
-		t.Fatalf("a digest of a later build: %s", r.Outcome)
+	const want = "f8ded8a429a6b19aa78f111940306831"
+	if got := soundImage(t).Digest().String(); got != want {
+		t.Errorf("the digest of a fixed image is %s, want %s: a node of this build would raise an alarm at every other", got, want)
 	}
 }
 
@@ -93,8 +53,7 @@ func TestDigestTellsObjectsApart(t *testing.T) {
 	partition := func(what string, change func(*Partition)) {
 		p := base.clone()
 		change(&p)
-		add("partition: "+what, p.sum(PartitionID{Topic: uuid(1)}, digestSHA256))
-		add("partition by XXH3: "+what, p.sum(PartitionID{Topic: uuid(1)}, digestXXH3))
+		add("partition: "+what, p.sum(PartitionID{Topic: uuid(1)}))
 	}
 	partition("as it is", func(*Partition) {})
 	partition("replicas", func(p *Partition) { p.Replicas = []int32{2, 1} })
@@ -111,10 +70,8 @@ func TestDigestTellsObjectsApart(t *testing.T) {
 	partition("ELR", func(p *Partition) { p.ELR = []int32{1} })
 	partition("last known ELR", func(p *Partition) { p.LastKnownELR = []int32{1} })
 	partition("directories", func(p *Partition) { p.Directories = []UUID{{}} })
-	for _, v := range []DigestVersion{digestSHA256, digestXXH3} {
-		add("partition 1", base.sum(PartitionID{Topic: uuid(1), Partition: 1}, v))
-		add("partition of another topic", base.sum(PartitionID{Topic: uuid(2)}, v))
-	}
+	add("partition 1", base.sum(PartitionID{Topic: uuid(1), Partition: 1}))
+	add("partition of another topic", base.sum(PartitionID{Topic: uuid(2)}))
 	add("config k=v", configSum(BrokerResource(""), ConfigEntry{Key: "k", Value: "v"}))
 	add("config kv=", configSum(BrokerResource(""), ConfigEntry{Key: "kv"}))
 	add("config of broker k", configSum(BrokerResource("k"), ConfigEntry{Value: "v"}))
@@ -184,7 +141,6 @@ func guards(add func(string, sum)) {
 		"claim's nonce":  func(g *guard) { g.claim.Nonce[0]++ },
 		"time":           func(g *guard) { g.lastBatchTimeMs++ },
 		"producer ids":   func(g *guard) { g.nextProducerID++ },
-		"digest":         func(g *guard) { g.digestVersion = digestXXH3 },
 		"unconfirmed":    func(g *guard) { g.unconfirmed = true },
 		"claimant's dir": func(g *guard) { g.claim.DirectoryID[0]++ },
 	} {

@@ -11,7 +11,7 @@ import (
 
 // Feature names (KIP-584).
 const (
-	// FeatureVersion controls which records may be written, like Kafka's metadata.version. Level 1 is implicit.
+	// FeatureVersion controls which records may be written, like Kafka's metadata.version.
 	FeatureVersion = "skiff.version"
 	// FeatureELR is always 1: the controller tracks the replicas outside the ISR that still have all committed records
 	// (KIP-966). It is not stored.
@@ -19,11 +19,9 @@ const (
 	// FeatureKafkaVersion exists only for Kafka's tools, which derive the cluster's release from it. Its level is
 	// always [KafkaVersionLevel] and is not stored.
 	FeatureKafkaVersion = "metadata.version"
-	// FeatureTransactionVersion makes clients raise the producer epoch with every transaction at level 2 (KIP-890). It
-	// follows [FeatureVersion] and is not stored.
+	// FeatureTransactionVersion is always 2: clients raise the producer epoch with every transaction (KIP-890).
 	FeatureTransactionVersion = "transaction.version"
-	// FeatureGroupVersion is 1 if consumers may use the group protocol of KIP-848. It follows [FeatureVersion] and is not
-	// stored.
+	// FeatureGroupVersion is always 1: consumers may use the group protocol of KIP-848.
 	FeatureGroupVersion = "group.version"
 	// FeatureFollowerReads is in the registration of a broker that serves consumers as a follower (KIP-392). It describes
 	// that process only, so the cluster has no level of it.
@@ -36,30 +34,17 @@ const KafkaVersionLevel = 27
 // Supported returns the feature levels that this build supports, sorted by name. Processes send them when they
 // register.
 func Supported() []Feature {
-	return []Feature{{Name: FeatureVersion, Min: Level1, Max: NewestLevel}}
+	return []Feature{{Name: FeatureVersion, Min: FirstLevel, Max: NewestLevel}}
 }
 
-// derivedFeature is a feature that Kafka's clients and tools read, and that no record stores (ADR 0057). Its level is
-// Max if [FeatureVersion] is at least from, and Min otherwise.
-type derivedFeature struct {
-	Feature
-	from int32
-}
-
-var derivedFeatures = []derivedFeature{
-	{Feature{Name: FeatureKafkaVersion, Min: KafkaVersionLevel, Max: KafkaVersionLevel}, Level1},
-	{Feature{Name: FeatureTransactionVersion, Min: 0, Max: 2}, Level3},
-	{Feature{Name: FeatureGroupVersion, Min: 0, Max: 1}, Level3},
-	{Feature{Name: FeatureELR, Min: 0, Max: 1}, Level1},
-}
-
-// Derived returns the features that are not stored, because their levels follow from [FeatureVersion].
+// Derived returns the features that Kafka's clients and tools read, and that no record stores. Their level is Max.
 func Derived() []Feature {
-	features := make([]Feature, len(derivedFeatures))
-	for i, f := range derivedFeatures {
-		features[i] = f.Feature
+	return []Feature{
+		{Name: FeatureKafkaVersion, Min: KafkaVersionLevel, Max: KafkaVersionLevel},
+		{Name: FeatureTransactionVersion, Max: 2},
+		{Name: FeatureGroupVersion, Max: 1},
+		{Name: FeatureELR, Max: 1},
 	}
-	return features
 }
 
 // maxFeatureLevels bounds the features that have a level (I20).
@@ -74,15 +59,11 @@ func (img *Image) FeatureLevel(name string) int32 {
 // FinalizedLevel is like FeatureLevel, but includes implicit and derived levels.
 func (img *Image) FinalizedLevel(name string) int32 {
 	if name == FeatureVersion {
-		return max(Level1, img.FeatureLevel(name))
+		return max(FirstLevel, img.FeatureLevel(name))
 	}
-	for _, f := range derivedFeatures {
-		switch {
-		case f.Name != name:
-		case img.Level() >= f.from:
+	for _, f := range Derived() {
+		if f.Name == name {
 			return f.Max
-		default:
-			return f.Min
 		}
 	}
 	return img.FeatureLevel(name)

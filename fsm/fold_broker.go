@@ -155,23 +155,6 @@ func (f *fold) controllerRegistered(r *metadatav1.ControllerRegistered) error {
 	return nil
 }
 
-// beginDigest sets the digest version. Only the first claim of a lineage can raise it.
-//
-// The version comes from the record and not from this build. Otherwise an upgraded node would replay an old log with
-// the new hash and disagree with its peers. Rehashing is cheap here, because a new cluster has no partitions before
-// its first claim (ADR 0040).
-func (f *fold) beginDigest(r *metadatav1.ControllerClaimed) error {
-	v := DigestVersion(r.GetDigestVersion())
-	if v < 0 || v > NewestDigest {
-		return violation(1, "digest", "version %d is not supported; this build supports up to %d", v, NewestDigest)
-	}
-	if f.img.claimOffset < 0 && v > f.img.digestVersion {
-		f.img.digestVersion = v
-		f.img.objects = f.img.sumObjects()
-	}
-	return nil
-}
-
 // controllerClaimed opens a claim. The guard does not check the epoch of a claim, so I6 is checked here.
 //
 // An equal epoch is allowed, because a leader can claim again within its term (ADR 0022). The claim offset still
@@ -186,9 +169,6 @@ func (f *fold) controllerClaimed(r *metadatav1.ControllerClaimed) error {
 	}
 	if f.controllerEpoch < f.img.controllerEpoch || f.controllerEpoch <= f.img.epochBase {
 		return violation(6, "claim", "controller epoch %d must be at least %d and above the epoch base %d", f.controllerEpoch, f.img.controllerEpoch, f.img.epochBase)
-	}
-	if err := f.beginDigest(r); err != nil {
-		return err
 	}
 	f.img.claim = claim
 	f.img.claimOffset = f.img.nextOffset

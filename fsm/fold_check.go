@@ -86,20 +86,14 @@ func (f *fold) checkFencedIn(broker int32, t *Topic) error {
 //
 //	leader 2,    ISR [2 3]           valid
 //	leader 2,    ISR [1 2]           invalid: acks=all writes would wait for broker 1
-//	leader none, ISR [1]             valid
+//	leader none, ISR [1]             invalid: broker 1 would lead again even if it has lost power
 //	leader none, ISR [], ELR [1]     valid
-//
-// The third row is the exception for clusters without ELR. The last member stays in the ISR, because nothing else
-// records which replica has all committed records.
 func checkFencing(unfenced func(int32) bool, p *Partition, object partitionName) *Violation {
 	if p.Leader != NoLeader && !unfenced(p.Leader) {
 		return violation(7, object.String(), "leader %d is fenced", p.Leader)
 	}
 	for _, id := range p.ISR {
-		if unfenced(id) {
-			continue
-		}
-		if len(p.ISR) > 1 || p.Leader != NoLeader || len(p.ELR) > 0 {
+		if !unfenced(id) {
 			return violation(7, object.String(), "fenced broker %d is in ISR %v with leader %d and ELR %v", id, p.ISR, p.Leader, p.ELR)
 		}
 	}

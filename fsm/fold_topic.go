@@ -124,7 +124,7 @@ func (f *fold) removeTopic(r *metadatav1.RemoveTopic) error {
 	for i := range e.after.count {
 		c, at := e.after.at(i)
 		p := c.view(at, &f.buf)
-		f.remove(p.sum(PartitionID{Topic: e.after.id, Partition: i}, f.img.digestVersion))
+		f.remove(p.sum(PartitionID{Topic: e.after.id, Partition: i}))
 		f.index.count(e.after.id, p.indexed(), -1)
 	}
 	f.remove(topicSum(e.after.id, e.after.name))
@@ -171,7 +171,7 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 	if err != nil {
 		return violation(9, object.String(), "%v", err)
 	}
-	if p.electedUncleanly(&old) && f.img.Level() >= Level3 { // derived like the other epochs, so no decision can forget it
+	if p.electedUncleanly(&old) { // derived like the other epochs, so no decision can forget it
 		p.UncleanEpoch = p.LeaderEpoch
 	}
 	if b := p.check(object); b != nil {
@@ -188,12 +188,12 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 // for checkBatchEnd.
 func (f *fold) setPartition(e *topicEdit, i int32, old, p *Partition) {
 	id := PartitionID{Topic: e.after.id, Partition: i}
-	f.add(p.sum(id, f.img.digestVersion))
+	f.add(p.sum(id))
 	if old == nil {
 		e.grown = true
 		f.index.count(id.Topic, p.indexed(), 1)
 	} else {
-		f.remove(old.sum(id, f.img.digestVersion))
+		f.remove(old.sum(id))
 		f.index.recount(id.Topic, old.indexed(), p.indexed())
 	}
 	e.owned(int(i/chunkPartitions)).set(int(i%chunkPartitions), p)

@@ -139,10 +139,9 @@ func (h *history) leaveAll(id int32) []record {
 		switch {
 		case !slices.Contains(p.ISR, id):
 		case len(isr) == 0:
-			records = append(records, changeLeader(pid.Topic, pid.Partition, p.ISR, NoLeader))
-			if len(p.ELR) > 0 {
-				records[len(records)-1].GetPartitionChange().EligibleLeaderReplicas = &metadatav1.BrokerIDs{}
-			}
+			c := &metadatav1.PartitionChange{TopicId: pid.Topic.Bytes(), PartitionId: pid.Partition}
+			h.elr(c, p, p.ISR)
+			records = append(records, changeRecord(c))
 		case p.Leader == id:
 			records = append(records, changeLeader(pid.Topic, pid.Partition, isr, isr[h.IntN(len(isr))]))
 		default:

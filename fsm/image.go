@@ -68,8 +68,6 @@ type guard struct {
 	nextProducerID  int64
 	// unconfirmed is true from a restore until `skiff quorum confirm`.
 	unconfirmed bool
-	// digestVersion never changes after the first claim.
-	digestVersion DigestVersion
 }
 
 func newImage(g guard) *Image {
@@ -127,7 +125,7 @@ func Genesis(r *metadatav1.LineageStarted) (*Image, error) {
 		claimOffset: -1,
 		unconfirmed: r.GetUnconfirmed(),
 	})
-	if level := r.GetLevel(); level > Level1 {
+	if level := r.GetLevel(); level > FirstLevel {
 		img.features = img.features.Set(FeatureVersion, level)
 		img.objects = img.objects.add(featureSum(FeatureVersion, level))
 		img.seal()

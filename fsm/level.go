@@ -1,69 +1,50 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Levels of [FeatureVersion]. A build reads every level up to [NewestLevel], and writes nothing above the level of its
-// cluster. So two builds can share a cluster until an operator raises the level (ADR 0057).
-const (
-	// Level1 is implicit: it has no FeatureLevel record.
-	Level1 int32 = 1
-	// Level2 adds changes of the quorum's voters, and logins with delegation tokens.
-	Level2 int32 = 2
-	// Level3 adds the balancer's marks, denied certificates, group configs, ACLs for address ranges, the epoch of a partition's latest unclean election, and transactions.
-	Level3 int32 = 3
-	// NewestLevel is the highest level that this build supports.
-	NewestLevel = Level3
+// FirstLevel is the level of [FeatureVersion] of the first release. It needs no FeatureLevel record. Lower levels belong
+// to development builds, and no release reads their data.
+const FirstLevel int32 = 4
+
+// These are variables only so that package leveltest can make up a next level. No released program changes them.
+var (
+	// NewestLevel is the highest level that this build reads. It writes nothing above the level of its cluster, so two
+	// builds can share a cluster until an operator raises the level (ADR 0057).
+	NewestLevel = FirstLevel
+	// AddedAtLevel has the level of each field and enum value that [FirstLevel] does not have. A record kind is a field of
+	// Record. The fields of a new message need no entry, because the field that contains the message has one.
+	//
+	// TestEveryAdditionHasALevel in fsm/leveltest compares this table with the schemas of the earlier levels.
+	AddedAtLevel = map[protoreflect.FullName]int32{}
 )
 
-// addedAtLevel has the level of each field and enum value that level 1 does not have. A record kind is a field of
-// Record. The fields of a new message need no entry, because the field that contains the message has one.
-//
-// TestEveryAdditionHasALevel in fsm/leveltest compares this table with the schemas of the earlier levels.
-var addedAtLevel = map[protoreflect.FullName]int32{
-	"metadata.v1.DelegationToken.credentials": Level2,
-	"metadata.v1.LineageStarted.level":        Level2,
-	"metadata.v1.Record.quorum_voter":         Level2,
+// ErrDevelopmentBuild is returned for data from before [FirstLevel]. The text continues a sentence about the data.
+var ErrDevelopmentBuild = errors.New("was written by a development build from before the first release, and this build cannot read it")
 
-	"metadata.v1.CONFIG_RESOURCE_TYPE_GROUP":       Level3,
-	"metadata.v1.Partition.unclean_leader_epoch":   Level3,
-	"metadata.v1.Record.balance_mark":              Level3,
-	"metadata.v1.Record.denied_certificate":        Level3,
-	"metadata.v1.Record.remove_denied_certificate": Level3,
-}
+// DevelopmentBuildFix is the next step after [ErrDevelopmentBuild].
+const DevelopmentBuildFix = "use the build that wrote it, or create a new cluster in empty directories"
 
 // Level returns the cluster's level of [FeatureVersion].
 func (img *Image) Level() int32 { return img.FinalizedLevel(FeatureVersion) }
 
 // LeastLevel returns the level at which a field or an enum value of the metadata schema was added to its parent.
-func LeastLevel(name protoreflect.FullName) int32 { return max(Level1, addedAtLevel[name]) }
+func LeastLevel(name protoreflect.FullName) int32 { return max(FirstLevel, AddedAtLevel[name]) }
 
-// LevelError is returned for a change that is not allowed at the cluster's level.
-type LevelError struct {
-	// What names the change, for example "changing voters".
-	What string
-	// Needs is the least level that allows the change, and Level is the cluster's.
-	Needs, Level int32
-}
-
-// Error names both levels and the command that raises the cluster's.
-func (e *LevelError) Error() string {
-	return fmt.Sprintf("%[1]s needs %[2]s %[3]d, but the cluster is at level %[4]d; upgrade every node, then run `skiff feature upgrade %[2]s=%[3]d`",
-		e.What, FeatureVersion, e.Needs, e.Level)
-}
-
-// CheckLevel returns a *LevelError if m uses a record kind, a field or an enum value above level, at any depth. A node
+// CheckLevel returns an error if m uses a record kind, a field or an enum value above level, at any depth. A node
 // that supports only that level would freeze at m (I3).
 func CheckLevel(m proto.Message, level int32) error {
 	if level >= NewestLevel {
 		return nil
 	}
-	if name := findAbove(m.ProtoReflect(), addedAtLevel, level); name != "" {
-		return &LevelError{What: string(name), Needs: LeastLevel(name), Level: level}
+	if name := findAbove(m.ProtoReflect(), AddedAtLevel, level); name != "" {
+		return fmt.Errorf("%[1]s needs %[2]s %[3]d, but the cluster is at level %[4]d; upgrade every node, then run `skiff feature upgrade %[2]s=%[3]d`",
+			name, FeatureVersion, LeastLevel(name), level)
 	}
 	return nil
 }
@@ -94,9 +75,12 @@ func findAbove(m protoreflect.Message, table map[protoreflect.FullName]int32, le
 	return found
 }
 
-// CheckReadable returns an error if this build is too old for data of the given level. The text continues a sentence
-// whose subject is the data.
+// CheckReadable returns an error if this build cannot read data of the given level; 0 means [FirstLevel]. The text
+// continues a sentence about the data.
 func CheckReadable(level int32) error {
+	if level != 0 && level < FirstLevel {
+		return ErrDevelopmentBuild
+	}
 	if level > NewestLevel {
 		return fmt.Errorf("needs %s >= %d, but this build supports up to %d", FeatureVersion, level, NewestLevel)
 	}

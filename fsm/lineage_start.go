@@ -128,7 +128,6 @@ func (g *guard) nextLineage(b LineageParams) (guard, error) {
 		lastBatchTimeMs: g.lastBatchTimeMs,
 		nextProducerID:  g.nextProducerID + producerIDs,
 		unconfirmed:     true,
-		digestVersion:   NewestDigest,
 	}, nil
 }
 

@@ -22,7 +22,6 @@ func parseMark(f fields) record {
 func TestMarksAreSetReplacedAndDeleted(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
-	w.fold(parseRecord(t, "feature name=skiff.version level=3"))
 	for _, line := range []string{"kind=3 broker=1", "kind=1 broker=300", "kind=1 broker=2", "kind=1 broker=4", "kind=1 broker=4 time=7", "kind=1 broker=2 time=0"} {
 		w.fold(parseRecord(t, "mark "+line))
 		mustBeSound(t, w.img)

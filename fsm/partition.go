@@ -59,7 +59,7 @@ type Partition struct {
 	// Recovering is true after an unclean election. It is Kafka's leader recovery state RECOVERING (KIP-704).
 	Recovering bool
 	// UncleanEpoch is the leader epoch of the latest unclean election, or 0. Unlike Recovering it stays, so a replica
-	// that returns much later can see that it may have records which the election gave up. It is 0 below Level3.
+	// that returns much later can see that it may have records which the election gave up.
 	UncleanEpoch int32
 	// AwaitingInventory is true while the controller waits for the replicas to report their logs, for example after a
 	// restore. Invariant: the partition then has no leader and an empty ISR.

@@ -14,7 +14,7 @@ import (
 //	header frame, chunk frames, trailer frame, end of stream
 const (
 	snapshotMagic   = "SKIFFSNP"
-	snapshotVersion = 1
+	snapshotVersion = 2
 	preambleBytes   = len(snapshotMagic) + 4
 	frameHeadBytes  = 1 + 4 + 4
 
@@ -49,6 +49,9 @@ func checkPreamble(b []byte) error {
 	v := binary.BigEndian.Uint32(b[len(snapshotMagic):])
 	if v > snapshotVersion {
 		return &NewerSnapshotError{What: "snapshot version", Needs: int64(v), Knows: snapshotVersion}
+	}
+	if v == 1 {
+		return fmt.Errorf("the snapshot %w", ErrDevelopmentBuild)
 	}
 	if v != snapshotVersion {
 		return fmt.Errorf("snapshot version %d is not supported; this build supports %d", v, snapshotVersion)

@@ -49,7 +49,7 @@ func fullImage(tb reporter) *Image {
 		parseRecord(tb, "recovery-elected topic=11 n=2 leader=3 leader-epoch=9 last-epoch=-1 missing=2"),
 	)
 	w.fold(
-		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "skiff.version", Level: 3}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "skiff.version", Level: FirstLevel}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "transaction.version", Level: 1}}},
 		answeredRecord(1),
 		answeredRecord(2),
@@ -122,7 +122,7 @@ func golden(tb reporter) map[string]*Image {
 	return map[string]*Image{"init": newWorld(tb).img, "full": full, "reborn": born, "random": random.img}
 }
 
-// TestGoldenSnapshots checks that the snapshots of all earlier formats still load, with the same content, and accept
+// TestGoldenSnapshots checks that the snapshots of all released formats still load, with the same content, and accept
 // new entries. Add files with -write-golden=<number>, and never change existing ones.
 func TestGoldenSnapshots(t *testing.T) {
 	const dir = "testdata/golden"
@@ -160,7 +160,7 @@ func TestGoldenSnapshots(t *testing.T) {
 	}
 	for _, kind := range snapshotKinds() {
 		if !have[kind] {
-			t.Errorf("no golden file has a %s: write new ones with -write-golden=%d", kind, len(files))
+			t.Errorf("no golden file has a %s: write new ones with -write-golden and the next number", kind)
 		}
 	}
 }
@@ -219,13 +219,13 @@ func TestNewerSnapshotIsRefused(t *testing.T) {
 	binary.BigEndian.PutUint32(version[len(snapshotMagic):], 7)
 	unknown := []byte{0xfa, 0x3f, 0x01, 'x'}
 	for want, stream := range map[string][]byte{
-		"it needs snapshot version >= 7 and this build reads up to 1; nothing was touched": version,
+		"it needs snapshot version >= 7 and this build reads up to 2; nothing was touched": version,
 		"it needs snapshot format >= 3 and this build reads up to 1; nothing was touched": rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
 			h.Format = 3
 			h.ProtoReflect().SetUnknown(unknown) // a newer format may have unknown fields
 		})),
-		fmt.Sprintf("it needs reader level >= %d and this build reads up to %d; nothing was touched", featureLevel+1, featureLevel): rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
-			h.FeatureLevel = featureLevel + 1
+		fmt.Sprintf("it needs skiff.version >= %d and this build reads up to %d; nothing was touched", NewestLevel+1, NewestLevel): rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
+			h.FeatureLevel = NewestLevel + 1
 		})),
 	} {
 		for name, read := range readers {

@@ -5,7 +5,7 @@ import "fmt"
 // NewerSnapshotError is returned for a snapshot that only a newer build can read. Callers must not treat such a
 // snapshot as damaged.
 type NewerSnapshotError struct {
-	// What is "snapshot version", "snapshot format" or "reader level".
+	// What is "snapshot version", "snapshot format" or [FeatureVersion].
 	What string
 	// Needs is the snapshot's value, and Knows is the highest value that this build supports.
 	Needs, Knows int64

@@ -223,7 +223,7 @@ func (s *snapshotStream) partitionRecord(r *partitionReader) error {
 		return err
 	}
 	o := &s.object
-	*o = snapshotObject{id: r.id, partition: &r.p, sum: r.p.sum(r.id, s.guard.digestVersion)}
+	*o = snapshotObject{id: r.id, partition: &r.p, sum: r.p.sum(r.id)}
 	s.objects = s.objects.add(o.sum)
 	s.counts[partitionKind]++
 	if s.measure != nil {

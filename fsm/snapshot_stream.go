@@ -85,11 +85,8 @@ func (s *snapshotStream) header(payload []byte) error {
 	if h.GetFormat() != snapshotFormat {
 		return fmt.Errorf("header: format %d is not supported; this build supports %d", h.GetFormat(), snapshotFormat)
 	}
-	if h.GetFeatureLevel() > featureLevel {
-		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "reader level", Needs: int64(h.GetFeatureLevel()), Knows: int64(featureLevel)})
-	}
-	if v := DigestVersion(h.GetDigestVersion()); v < 0 || v > NewestDigest || v != digestSHA256 && h.GetFeatureLevel() < digestLevel {
-		return fmt.Errorf("header: digest version %d at reader level %d is not known", v, h.GetFeatureLevel())
+	if h.GetFeatureLevel() > NewestLevel {
+		return fmt.Errorf("header: %w", &NewerSnapshotError{What: FeatureVersion, Needs: int64(h.GetFeatureLevel()), Knows: int64(NewestLevel)})
 	}
 	s.format, s.featureLevel = h.GetFormat(), h.GetFeatureLevel()
 	if err := refuseUnknown(h.ProtoReflect()); err != nil {
@@ -108,7 +105,6 @@ func (s *snapshotStream) header(payload []byte) error {
 		claimOffset:     h.GetClaimOffset(),
 		lastBatchTimeMs: h.GetLastBatchTimeMs(),
 		unconfirmed:     h.GetUnconfirmed(),
-		digestVersion:   DigestVersion(h.GetDigestVersion()),
 	}
 	if (h.Claim != nil) != (h.GetClaimOffset() >= 0) {
 		return fmt.Errorf("header: the claim and its offset must be set together, got offset %d and claim present=%t", h.GetClaimOffset(), h.Claim != nil)
@@ -167,7 +163,7 @@ func (s *snapshotStream) record(r *metadatav1.Record) error {
 		return err
 	}
 	if o.partition != nil {
-		o.sum = o.partition.sum(o.id, s.guard.digestVersion)
+		o.sum = o.partition.sum(o.id)
 	}
 	s.objects = s.objects.add(o.sum)
 	s.counts[recordKind(r)]++

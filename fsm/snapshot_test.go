@@ -282,8 +282,8 @@ func TestInvalidSnapshotContentIsRejected(t *testing.T) {
 		"no lineage":      editHeader(t, func(h *metadatav1.SnapshotHeader) { h.Lineage = nil }),
 		"another offset":  editHeader(t, func(h *metadatav1.SnapshotHeader) { h.NextMetadataOffset++ }),
 		"another format":  editHeader(t, func(h *metadatav1.SnapshotHeader) { h.Format = 2 }),
-		"a reader level of the future": editHeader(t, func(h *metadatav1.SnapshotHeader) {
-			h.FeatureLevel = featureLevel + 1
+		"a level of the future": editHeader(t, func(h *metadatav1.SnapshotHeader) {
+			h.FeatureLevel = NewestLevel + 1
 		}),
 		"a claim without offset": editHeader(t, func(h *metadatav1.SnapshotHeader) { h.ClaimOffset = -1 }),
 		"an offset without claim": editHeader(t, func(h *metadatav1.SnapshotHeader) {

@@ -15,12 +15,6 @@ import (
 const (
 	// snapshotFormat is the format in a snapshot's header.
 	snapshotFormat = 1
-	// featureLevel is the highest feature level that this build reads or writes in a snapshot header. Each
-	// level of FeatureVersion above the first adds one.
-	featureLevel = digestLevel + NewestLevel - Level1
-	// digestLevel is the feature level of snapshots that use digestXXH3. Older builds then report a newer format
-	// instead of a wrong digest.
-	digestLevel = 2
 	// recordOverhead is the maximum size of a record's tag and length in a chunk.
 	recordOverhead = 6
 )
@@ -204,7 +198,7 @@ func (s *snapshotWriter) trailer(img *Image) *metadatav1.SnapshotTrailer {
 	return t
 }
 
-// header returns the snapshot header. It names the lowest feature level that can read this image, and not the level of
+// header returns the snapshot header. It names the level of the image, and not the level of
 // this build. An upgrade alone therefore does not make snapshots unreadable for the previous build.
 func (img *Image) header() *metadatav1.SnapshotHeader {
 	h := &metadatav1.SnapshotHeader{
@@ -217,15 +211,8 @@ func (img *Image) header() *metadatav1.SnapshotHeader {
 		ControllerEpoch:    img.controllerEpoch,
 		ClaimOffset:        img.claimOffset,
 		LastBatchTimeMs:    img.lastBatchTimeMs,
-		FeatureLevel:       1,
+		FeatureLevel:       img.Level(),
 		Unconfirmed:        img.unconfirmed,
-		DigestVersion:      int32(img.digestVersion),
-	}
-	if img.digestVersion != digestSHA256 {
-		h.FeatureLevel = digestLevel
-	}
-	if level := img.Level(); level > Level1 {
-		h.FeatureLevel = digestLevel + level - Level1
 	}
 	if claim, ok := img.Claim(); ok {
 		h.Claim = claim.record()

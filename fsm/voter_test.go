@@ -19,7 +19,6 @@ func parseVoter(f fields) record {
 func voterWorld(t *testing.T) *world {
 	w := newWorld(t)
 	w.claim(101, 1)
-	w.fold(parseRecord(t, "feature name=skiff.version level=2"))
 	return w
 }
 

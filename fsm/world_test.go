@@ -34,8 +34,6 @@ type world struct {
 	img *Image
 	// last is the result of the last entry.
 	last Result
-	// digest is the digest version of the first claim.
-	digest DigestVersion
 }
 
 func newWorld(tb reporter) *world {
@@ -48,7 +46,7 @@ func newWorld(tb reporter) *world {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return &world{tb: tb, img: img, digest: NewestDigest}
+	return &world{tb: tb, img: img}
 }
 
 // batch wraps records the way a decision does.
@@ -81,7 +79,7 @@ func (w *world) entry(records ...record) Entry {
 
 func (w *world) claimEntry(node int32, epoch int64) Entry {
 	r := &metadatav1.Record{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
-		NodeId: node, DirectoryId: uuid(int(node)).Bytes(), IncarnationId: uuid(int(node) + 1).Bytes(), Nonce: uuid(int(epoch)).Bytes(), DigestVersion: int32(w.digest),
+		NodeId: node, DirectoryId: uuid(int(node)).Bytes(), IncarnationId: uuid(int(node) + 1).Bytes(), Nonce: uuid(int(epoch)).Bytes(),
 	}}}
 	return Entry{
 		Envelope: &metadatav1.Envelope{

@@ -35,9 +35,8 @@ func (m *member) storeLevel() {
 // voterStates returns the voters that must support a new feature level.
 func (r *raftNode) voterStates() []controller.Voter {
 	var list []controller.Voter
-	problems := r.layer.Problems()
 	for _, p := range r.voters() {
-		list = append(list, controller.Voter{ID: p.NodeID, Directory: p.Directory, UnreachableSince: problems[p].Since})
+		list = append(list, controller.Voter{ID: p.NodeID, Directory: p.Directory})
 	}
 	return list
 }

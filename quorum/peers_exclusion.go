@@ -85,7 +85,7 @@ func (r *registry) confirmActive(ctx context.Context) error {
 	return nil
 }
 
-// withExclusion adds a reason to a gRPC error. Older builds ignore it and keep trying.
+// withExclusion adds a reason to a gRPC error.
 func withExclusion(refusal error, reason quorumv1.Exclusion) error {
 	detailed, err := status.Convert(refusal).WithDetails(&quorumv1.Excluded{Reason: reason})
 	if err != nil {

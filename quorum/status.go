@@ -99,7 +99,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	}
 	out.IncarnationId = n.incarnation.Bytes()
 	out.Build, out.TimeMs, out.NotRegistered = n.cfg.Build, time.Now().UnixMilli(), strings.ToValidUTF8(s.NotRegistered, "?")
-	out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
+	out.NewestLevel = fsm.NewestLevel
 	n.describeTLS(out)
 	if v.state() == quorumv1.NodeState_NODE_STATE_UNFORMATTED {
 		out.Wiped = n.wipedDirectory() != ""

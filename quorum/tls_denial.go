@@ -59,7 +59,7 @@ func (m *member) checkLockout(ctx context.Context, list principal.DenyList) erro
 	for _, node := range append(running, peerStatus{status: m.node.statusProto()}) {
 		certificate, err := x509.ParseCertificate(node.status.GetTls().GetCertificate())
 		if err != nil {
-			continue // a node without TLS, or an older build
+			continue // a node without TLS
 		}
 		holder, err := m.local.cfg.TLS.Holder(certificate)
 		if name, denied := list.Covers(holder); err == nil && denied {

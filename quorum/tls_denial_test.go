@@ -78,26 +78,6 @@ func TestOnlyARegisteredBrokerWithItsEpochForwards(t *testing.T) {
 	})
 }
 
-// Brokers of the previous level send no epoch, and do not name themselves in ChangeQuorum.
-func TestOlderBrokersStillForward(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		q := newTLSQuorum(t, 1, "required", access.Settings{}, func(o *bootstrap.Options) { o.Level = fsm.Level2 })
-		broker := q.connect(q.as(pki.Broker(1)))
-		for _, want := range []string{"broker 1 is not registered", ""} {
-			_, err := q.call(broker, "ListScramCredentials", "context {forwarded_by {broker_id: 1 metadata_offset: 1000}}")
-			q.want(err, want)
-			_, err = q.call(broker, "ChangeQuorum", "change: QUORUM_CHANGE_REMOVE node_id: 109")
-			q.want(err, want)
-			_, err = q.register(broker, 1)
-			q.want(err, "")
-		}
-		resp, err := controllerv1.NewAdminServiceClient(q.connect(q.as(pki.Client("admin")))).UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
-		q.want(err, "")
-		q.want(fmt.Errorf("%s", resp.GetWarning()), "skiff.version=3`; then run `skiff pki deny skiff://test/broker/1`")
-	})
-}
-
 func TestUnregisteringABrokerEndsItsCertificate(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {

@@ -47,7 +47,7 @@ type tlsQuorum struct {
 	denied   principal.DenyList
 }
 
-func newTLSQuorum(t *testing.T, nodes int, mode string, settings access.Settings, changes ...func(*bootstrap.Options)) *tlsQuorum {
+func newTLSQuorum(t *testing.T, nodes int, mode string, settings access.Settings) *tlsQuorum {
 	q := &tlsQuorum{t: t, ca: pkitest.New(t), mode: mode, logFile: filepath.Join(t.TempDir(), "log")}
 	log, err := os.Create(q.logFile)
 	q.want(err, "")
@@ -59,9 +59,6 @@ func newTLSQuorum(t *testing.T, nodes int, mode string, settings access.Settings
 	})
 	options := q.BootstrapOptions()
 	options.TLS = q.store(q.ca.Issue(pki.Client("admin")), mode)
-	for _, change := range changes {
-		change(&options)
-	}
 	if _, err := bootstrap.Init(t.Context(), q.Voters(), options); err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func (v *voters) checkJoinable(node peerStatus) error {
 		return fmt.Errorf("%s has metadata from before a restore, or from another restore; start it with an empty directory", name)
 	case st.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED:
 		return fmt.Errorf("%s has a directory that has left the quorum; start it with an empty directory", name)
-	case max(st.GetNewestLevel(), 1) < img.Level() || st.GetNewestDigestVersion() < int32(img.DigestVersion()):
+	case st.GetNewestLevel() < img.Level():
 		return fmt.Errorf("%s runs an older version that cannot read this metadata (skiff.version %d); upgrade it first", name, img.Level())
 	}
 	return nil

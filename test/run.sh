@@ -86,7 +86,7 @@ suite() {
 	long/aborts) ## read 3,000 random logs with transactions as a read_committed consumer, and crash 300 of them at every write
 		verbose 60m 'ASimpleFilter|SurvivesACrashAtEveryWrite' ./brokerd/partlog -txn-seeds 3000
 		;;
-	long/upgrades) ## upgrade a cluster of the previous level node by node, in all 20 orders (UPGRADES=60 also moves the controller; SEED)
+	long/upgrades) ## upgrade a cluster to the next level node by node, in all 20 orders (UPGRADES=60 also moves the controller; SEED)
 		verbose $((${UPGRADES:=20} * 2 + 10))m TestRollingUpgrade ./test/operations -test.parallel 4 \
 			-upgrade-restore -upgrades "$UPGRADES" -upgrade-seed "${SEED:-0}"
 		;;

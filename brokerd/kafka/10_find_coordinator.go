@@ -76,8 +76,8 @@ func (c *call) authorizeCoordinator(coordinatorType int8, key string) (_ *kerr.E
 			return kerr.GroupAuthorizationFailed, notAuthorized
 		}
 	case coordinatorTransaction:
-		if refusal := c.authorizeTransaction(key); refusal != "" {
-			return kerr.TransactionalIDAuthorizationFailed, refusal
+		if !c.authorizeTransaction(key) {
+			return kerr.TransactionalIDAuthorizationFailed, notAuthorized
 		}
 	default:
 		return kerr.InvalidRequest, "unknown coordinator type"

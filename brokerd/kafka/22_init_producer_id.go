@@ -30,7 +30,7 @@ const producerIDTimeout = 10 * time.Second
 
 func (s *Server) initProducerID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) (kmsg.Response, error) {
 	if id := req.TransactionalID; id != nil {
-		if c.authorizeTransaction(*id) != "" {
+		if !c.authorizeTransaction(*id) {
 			return transactionDenied(req), nil
 		}
 		return s.transactionRequest(ctx, c, *id, req)

@@ -37,7 +37,7 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, c *call, req *kmsg.AddP
 		}
 		return s.config.Verifier.Serve(ctx, req), nil
 	}
-	if c.authorizeTransaction(req.TransactionalID) != "" {
+	if !c.authorizeTransaction(req.TransactionalID) {
 		return transactionDenied(req), nil
 	}
 	find, resp, refused := c.finder(), state.Refuse(req, kerr.OperationNotAttempted).(*kmsg.AddPartitionsToTxnResponse), false

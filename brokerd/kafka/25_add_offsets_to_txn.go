@@ -26,7 +26,7 @@ var addOffsetsToTxnAPI = api{
 
 func (s *Server) addOffsetsToTxn(ctx context.Context, c *call, req *kmsg.AddOffsetsToTxnRequest) (kmsg.Response, error) {
 	switch {
-	case c.authorizeTransaction(req.TransactionalID) != "":
+	case !c.authorizeTransaction(req.TransactionalID):
 		return transactionDenied(req), nil
 	case !c.authorizeGroup(req.Group):
 		return state.Refuse(req, kerr.GroupAuthorizationFailed), nil

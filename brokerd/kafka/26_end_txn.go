@@ -22,7 +22,7 @@ var endTxnAPI = api{
 }
 
 func (s *Server) endTxn(ctx context.Context, c *call, req *kmsg.EndTxnRequest) (kmsg.Response, error) {
-	if c.authorizeTransaction(req.TransactionalID) != "" {
+	if !c.authorizeTransaction(req.TransactionalID) {
 		return transactionDenied(req), nil
 	}
 	return s.transactionRequest(ctx, c, req.TransactionalID, req)

@@ -37,7 +37,7 @@ const abortableCommitVersion, addingCommitVersion, topicIDCommitVersion = 4, 5, 
 // txnOffsetCommit passes only existing partitions to the coordinator, like offsetCommit.
 func (s *Server) txnOffsetCommit(ctx context.Context, c *call, req *kmsg.TxnOffsetCommitRequest) (kmsg.Response, error) {
 	switch {
-	case c.authorizeTransaction(req.TransactionalID) != "":
+	case !c.authorizeTransaction(req.TransactionalID):
 		return groupstate.Refuse(req, kerr.TransactionalIDAuthorizationFailed), nil
 	case !c.authorizeGroup(req.Group):
 		return groupDenied(req), nil

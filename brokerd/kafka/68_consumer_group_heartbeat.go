@@ -28,9 +28,6 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, c *call, req *kmsg.
 		s.limited.Warn("consumer refused: group.coordinator.rebalance.protocols does not have consumer", "address", c.peer)
 		return heartbeat.Refuse(&consumer.Refusal{Err: kerr.UnsupportedVersion}), nil
 	}
-	if err := s.checkLevel("group.protocol=consumer"); err != nil {
-		return heartbeat.Refuse(&consumer.Refusal{Err: kerr.UnsupportedVersion, Message: err.Error()}), nil
-	}
 	if !c.authorizeGroup(req.Group) {
 		return groupDenied(req), nil
 	}

@@ -3,7 +3,6 @@ package kafka
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,12 +14,12 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
-// groupServer returns a server at level 3 that coordinates all groups. Its clients may read group g.
+// groupServer returns a server that coordinates all groups. Its clients may read group g.
 func groupServer(t *testing.T) *testServer {
 	t.Helper()
 	ts := newTestServer(t, withAuthorizer)
 	img := withTopic(t, ts.image(), fsm.OffsetsTopic, 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1})
-	ts.setImage(withLevel(t, img, fsm.FeatureVersion, fsm.Level3))
+	ts.setImage(img)
 	ts.allow(t, authorizer.Read, authorizer.Group("g"))
 	synctest.Wait()
 	return ts
@@ -31,14 +30,6 @@ func joinOf(topics []string, regex *string) *kmsg.ConsumerGroupHeartbeatRequest 
 	return &kmsg.ConsumerGroupHeartbeatRequest{
 		Group: "g", MemberID: "m", RebalanceTimeoutMillis: 1000, SubscribedTopicNames: topics, SubscribedTopicRegex: regex,
 		Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
-	}
-}
-
-func TestConsumersNeedLevel3(t *testing.T) {
-	ts := newTestServer(t, nil)
-	resp := ask[*kmsg.ConsumerGroupHeartbeatResponse](t, ts, joinOf([]string{"foo"}, nil), 1)
-	if resp.ErrorCode != kerr.UnsupportedVersion.Code || !strings.Contains(*resp.ErrorMessage, "skiff feature upgrade") {
-		t.Fatalf("%+v", resp)
 	}
 }
 

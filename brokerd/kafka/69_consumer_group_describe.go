@@ -23,7 +23,6 @@ var consumerGroupDescribeAPI = api{
 	handle:     handled((*Server).consumerGroupDescribe),
 }
 
-// consumerGroupDescribe does not check the level. Below it no group has this type, and tools must not cause warnings.
 func (s *Server) consumerGroupDescribe(ctx context.Context, c *call, req *kmsg.ConsumerGroupDescribeRequest) (kmsg.Response, error) {
 	if !s.config.Groups.ServesConsumers() {
 		return state.Refuse(req, kerr.UnsupportedVersion), nil

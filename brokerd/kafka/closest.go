@@ -40,8 +40,8 @@ func (s *Server) countByRack(rack string, bytes int) {
 	counter.Add(int64(bytes))
 }
 
-// near returns FetchRequest.Near for a consumer, or nil if this broker is as close as any. A broker of an older release,
-// or one without replica.selector.class, would refuse the consumer.
+// near returns FetchRequest.Near for a consumer, or nil if this broker is as close as any. A broker without
+// replica.selector.class would refuse the consumer.
 func (s *Server) near(rack, listener string) func(broker int32) bool {
 	if rack == "" || rack == s.config.Rack || !s.isOpen() {
 		return nil

@@ -32,8 +32,6 @@ type Config struct {
 	BrokerEpoch func() int64
 	// Image returns the broker's current metadata. It is not called before [Server.Open].
 	Image func() *fsm.Image
-	// StoredLevel returns the highest level of skiff.version that this broker has stored. It never falls.
-	StoredLevel func() int32
 	// Await waits until the broker has applied a metadata offset or ctx is done.
 	Await func(ctx context.Context, metadataOffset int64) error
 	// Replicas are the partitions that this broker holds.
@@ -139,8 +137,6 @@ func (c *Config) check() error {
 		missing = "BrokerEpoch"
 	case c.Image == nil:
 		missing = "Image"
-	case c.StoredLevel == nil:
-		missing = "StoredLevel"
 	case c.Await == nil:
 		missing = "Await"
 	case c.Replicas == nil:

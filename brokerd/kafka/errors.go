@@ -69,7 +69,6 @@ var errorCodes = []errorCode{
 
 	{client.ErrClosed, kerr.NotController}, // shutting down; the client can try another broker
 	{client.ErrChangeOverridden, kerr.InvalidRequest},
-	{client.ErrOlderNode, kerr.UnsupportedVersion},
 
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
 	{context.Canceled, kerr.RequestTimedOut},

@@ -73,7 +73,7 @@ var sentinelValues = map[string][]error{
 		partlog.ErrIdentity, partlog.ErrUnsupportedVersion, partlog.ErrUnverified, partlog.ErrStaleVerification,
 		partlog.ErrInvalidTxnState, partlog.ErrTooManyTransactions, partlog.ErrCoordinatorFenced,
 	},
-	"client": {client.ErrClosed, client.ErrChangeOverridden, client.ErrOlderNode},
+	"client": {client.ErrClosed, client.ErrChangeOverridden},
 	"recordbatch": {
 		recordbatch.ErrCorrupt, recordbatch.ErrInvalidRecord, recordbatch.ErrTooLarge, recordbatch.ErrUnsupportedMagic,
 		recordbatch.ErrUnsupportedCodec, recordbatch.ErrInvalidTimestamp, recordbatch.ErrExpansion,

@@ -19,18 +19,3 @@ func (s *Server) features(resp *kmsg.ApiVersionsResponse) {
 	}
 	quorumapi.AddFeatures(resp, img)
 }
-
-// checkLevel returns a *fsm.LevelError, and logs it, unless the cluster has reached the level that allows transactions
-// and the group protocol of KIP-848. what is the subject of the message.
-//
-// A restore can bring back a lower level while the logs have transactions. So the highest level that this broker has
-// stored counts too.
-func (s *Server) checkLevel(what string) error {
-	level := max(s.config.Image().Level(), s.config.StoredLevel())
-	if level >= fsm.Level3 {
-		return nil
-	}
-	err := &fsm.LevelError{What: what, Needs: fsm.Level3, Level: level}
-	s.limited.Warn("request refused at this feature level", "error", err)
-	return err
-}

@@ -5,9 +5,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/skiffmq/skiff/fsm"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 // featuresOf sends ApiVersions and formats the features, one per line.
@@ -32,9 +29,10 @@ func TestFeaturesOfTheCluster(t *testing.T) {
 	ts := newTestServer(t, nil)
 	const (
 		elr       = "supported eligible.leader.replicas.version 0 to 1\n"
-		always    = "supported skiff.version 1 to 3\nsupported metadata.version 27 to 27\n"
+		always    = "supported skiff.version 4 to 4\nsupported metadata.version 27 to 27\n"
 		derived   = "supported transaction.version 0 to 2\nsupported group.version 0 to 1\n"
-		finalized = "finalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\nfinalized eligible.leader.replicas.version 1 to 1\n"
+		finalized = "finalized skiff.version 4 to 4\nfinalized metadata.version 27 to 27\nfinalized transaction.version 2 to 2\n" +
+			"finalized group.version 1 to 1\nfinalized eligible.leader.replicas.version 1 to 1\n"
 	)
 	epoch := fmt.Sprint("epoch ", ts.image().AppliedOffset())
 	for version, want := range map[int16]string{2: "epoch -1", 3: always + finalized + epoch, 4: always + derived + elr + finalized + epoch} {
@@ -42,16 +40,4 @@ func TestFeaturesOfTheCluster(t *testing.T) {
 			t.Errorf("version %d:\n%s\nwant\n%s", version, got, want)
 		}
 	}
-	ts.setImage(withLevel(t, ts.image(), fsm.FeatureVersion, fsm.Level3))
-	want := fmt.Sprint(always, derived, elr, "finalized skiff.version 3 to 3\n",
-		"finalized metadata.version 27 to 27\nfinalized transaction.version 2 to 2\nfinalized group.version 1 to 1\nfinalized eligible.leader.replicas.version 1 to 1\nepoch ", ts.image().AppliedOffset())
-	if got := featuresOf(t, ts, 4); got != want {
-		t.Errorf("after an upgrade:\n%s\nwant\n%s", got, want)
-	}
-}
-
-// withLevel sets the level of a feature.
-func withLevel(tb testing.TB, img *fsm.Image, name string, level int32) *fsm.Image {
-	tb.Helper()
-	return fold(tb, img, []*metadatav1.Record{{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: name, Level: level}}}})
 }

@@ -373,7 +373,6 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 		ClusterID:   uuid(0xc1).String,
 		BrokerEpoch: func() int64 { return 1 },
 		Image:       ts.image,
-		StoredLevel: func() int32 { return 0 },
 		Await:       ts.await,
 		Replicas:    ts.replicas,
 		Groups: group.New(group.Config{

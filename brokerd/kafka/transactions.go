@@ -20,16 +20,9 @@ const verifyTimeout = time.Second
 // waiting connects again and retries.
 var errLateRequest = errors.New("a transactional request may be late, because its producer has used a newer connection or its coordinator has moved")
 
-// authorizeTransaction checks the guard's operation on a transactional id, and the cluster's level. If it returns a
-// message, the response is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Clients would retry any other error forever.
-func (c *call) authorizeTransaction(id string) (refusal string) {
-	if !c.rights.Authorize(c.guard.transactions, authorizer.TransactionalID(id)) {
-		return notAuthorized
-	}
-	if err := c.server.checkLevel("a transaction"); err != nil {
-		return err.Error()
-	}
-	return ""
+// authorizeTransaction reports whether the guard's operation is allowed on a transactional id.
+func (c *call) authorizeTransaction(id string) bool {
+	return c.rights.Authorize(c.guard.transactions, authorizer.TransactionalID(id))
 }
 
 // transactionRequest passes a request to the transaction coordinator. The caller has called authorizeTransaction.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,29 +53,6 @@ func transactionalProduce(t *testing.T, topic string, producerID int64) *kmsg.Pr
 	return req
 }
 
-func withStoredLevel3(c *Config) { c.StoredLevel = func() int32 { return fsm.Level3 } }
-
-func TestTransactionsNeedTheirLevel(t *testing.T) {
-	upgraded, restored := newTestServer(t, nil), newTestServer(t, withStoredLevel3)
-	upgraded.setImage(withLevel(t, upgraded.image(), fsm.FeatureVersion, fsm.Level2))
-	refused := ask[*kmsg.ProduceResponse](t, upgraded, transactionalProduce(t, "foo", 1), 12).Topics[0].Partitions[0]
-	found := ask[*kmsg.FindCoordinatorResponse](t, upgraded, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKey: "tx"}, 3)
-	for _, text := range []string{*refused.ErrorMessage, *found.ErrorMessage, strings.Join(upgraded.logged.all(), "")} {
-		if !strings.Contains(text, "skiff feature upgrade skiff.version=3") {
-			t.Errorf("%q does not name the command", text)
-		}
-	}
-	if want := kerr.TransactionalIDAuthorizationFailed.Code; refused.ErrorCode != want || found.ErrorCode != want {
-		t.Errorf("Produce got %d and FindCoordinator %d, want %d", refused.ErrorCode, found.ErrorCode, want)
-	}
-	upgraded.setImage(withLevel(t, upgraded.image(), fsm.FeatureVersion, fsm.Level3))
-	for name, ts := range map[string]*testServer{"an upgrade": upgraded, "a restore of a lower level": restored} {
-		if got := ask[*kmsg.ProduceResponse](t, ts, transactionalProduce(t, "foo", 1), 12).Topics[0].Partitions[0]; got.ErrorCode != 0 {
-			t.Errorf("after %s: %+v", name, got)
-		}
-	}
-}
-
 func TestProduceRefusesInvalidTransactions(t *testing.T) {
 	twoProducers := transactionalProduce(t, "foo", 1)
 	twoProducers.Topics = append(twoProducers.Topics, transactionalProduce(t, "foo", 2).Topics...)
@@ -91,7 +67,7 @@ func TestProduceRefusesInvalidTransactions(t *testing.T) {
 		"offsets in a transaction":      {transactionalProduce(t, fsm.OffsetsTopic, 1), kerr.InvalidTopicException},
 		"the state of the coordinators": {produceTo(fsm.TransactionsTopic, 0, 1, plain), kerr.InvalidTopicException},
 	} {
-		ts := newTestServer(t, withStoredLevel3)
+		ts := newTestServer(t, nil)
 		elsewhere := testPartition{replicas: []int32{2}, isr: []int32{2}, leader: 2}
 		ts.setImage(withTopic(t, withTopic(t, ts.image(), fsm.OffsetsTopic, 8, elsewhere), fsm.TransactionsTopic, 9, elsewhere))
 		test.req.SetVersion(12)
@@ -108,7 +84,7 @@ func TestProduceRefusesInvalidTransactions(t *testing.T) {
 // The rights must be checked for an id that the pattern does not match, because they come first.
 func TestListTransactionsHidesIDsFromItsPattern(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ts := newTestServer(t, withStoredLevel3)
+		ts := newTestServer(t, nil)
 		ts.controller.reserve = func(context.Context, *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
 			return &controllerv1.ReserveProducerIDsResponse{Count: 10}, nil
 		}

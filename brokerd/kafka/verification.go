@@ -35,14 +35,10 @@ func (c *call) checkTransaction(req *kmsg.ProduceRequest, partitions []*produced
 		case req.TransactionID == nil:
 			return kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional id"
 		default:
-			switch refusal := c.authorizeTransaction(*req.TransactionID); refusal {
-			case "":
-				first = p
-			case notAuthorized:
+			if !c.authorizeTransaction(*req.TransactionID) {
 				return kerr.TransactionalIDAuthorizationFailed.Code, "" // as in Kafka
-			default:
-				return kerr.TransactionalIDAuthorizationFailed.Code, refusal
 			}
+			first = p
 		}
 	}
 	return 0, ""

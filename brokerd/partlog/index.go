@@ -15,8 +15,7 @@ const (
 	timeIndexSuffix = ".timeindex"
 	indexMagic      = "SKOI"
 	timeIndexMagic  = "SKTI"
-	// timeIndexVersion is the current format of the time index. Version 1 copied timestamps from batch headers, which
-	// some clients leave unset.
+	// timeIndexVersion is the current format of the time index.
 	timeIndexVersion = 2
 	// indexTxnVersion is the version of the offset index of a segment with transactional batches. It says that the
 	// segment needs an index of aborted transactions. The payload is that of version 1, which other segments keep.
@@ -60,8 +59,6 @@ type indexEntry struct {
 // Sharing is safe because entries are only appended, and a reader stays within the length of its own slice.
 type index struct {
 	entries []indexEntry
-	// legacyTimes is true if the timestamps come from a version 1 time index.
-	legacyTimes bool
 	// transactional is true if the offset index has indexTxnVersion. It is set only to read and write the files.
 	transactional bool
 }
@@ -171,13 +168,13 @@ func readIndexFiles(fsys FS, dir string, base int64) (*index, indexHead, error) 
 	if err != nil {
 		return nil, indexHead{}, err
 	}
-	timesVersion, times, err := readVersioned(fsys, segmentFile(dir, base, timeIndexSuffix), timeIndexMagic)
+	_, times, err := readVersioned(fsys, segmentFile(dir, base, timeIndexSuffix), timeIndexMagic)
 	if err != nil {
 		return nil, indexHead{}, err
 	}
 	x, head, err := decodeIndex(offsets, times)
 	if err == nil {
-		x.legacyTimes, x.transactional = timesVersion < timeIndexVersion, version == indexTxnVersion
+		x.transactional = version == indexTxnVersion
 	}
 	return x, head, err
 }

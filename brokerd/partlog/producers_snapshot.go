@@ -19,7 +19,7 @@ const (
 	// keptSnapshots limits the producer snapshots of a log; see pruneSnapshots. A restart uses the newest. The older ones
 	// avoid a full replay after a truncation.
 	keptSnapshots = 3
-	// snapshotTxnVersion is the format with transactions. A snapshot without any keeps version 1, which older builds read.
+	// snapshotTxnVersion is the format with transactions. A snapshot without any keeps version 1.
 	snapshotTxnVersion = 2
 )
 

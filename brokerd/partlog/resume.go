@@ -74,10 +74,10 @@ func (l *Log) saveState(state *savedState) error {
 // the state is missing or damaged, the scan begins at the segment's first batch, and that scan reports I/O errors.
 //
 // The prefix must end at or below the recovery point, and have a snapshot. Those two rules exclude files that outlived
-// their batches: whatever removes batches first lowers the point and deletes the snapshots, also in older builds.
+// their batches: whatever removes batches first lowers the point and deletes the snapshots.
 func (r *recovery) resume(s *segment, epochs epochHistory) bool {
 	x, head, err := readIndexFiles(s.opts.FS, s.dir, s.base)
-	if err != nil || x.legacyTimes || head.base != s.base || head.logBytes <= 0 || head.logBytes > s.size.Load() {
+	if err != nil || head.base != s.base || head.logBytes <= 0 || head.logBytes > s.size.Load() {
 		return false
 	}
 	last, end, err := s.prefixEnd(x, head.logBytes)

@@ -13,18 +13,7 @@ func (s *segment) expired(policy RetentionPolicy, now time.Time) (old, vacant bo
 		return false, false, nil
 	}
 	last, vacant, err := s.lastRecord(policy.AheadMax, now)
-	if err != nil || vacant || last >= now.Add(-policy.Age).UnixMilli() {
-		return false, vacant, err
-	}
-	if !s.legacyTimes.Load() {
-		return true, false, nil
-	}
-	// The timestamp comes from a version 1 time index and may be too old. Deletion is final, so check the batches.
-	if err := s.rescanTimestamps(); err != nil {
-		return false, false, err
-	}
-	last, _, err = s.lastRecord(policy.AheadMax, now)
-	return last < now.Add(-policy.Age).UnixMilli(), false, err
+	return err == nil && !vacant && last < now.Add(-policy.Age).UnixMilli(), vacant, err
 }
 
 // lastRecord returns the timestamp that determines a segment's age. This is normally the highest record timestamp. If
@@ -65,16 +54,4 @@ func (s *segment) hasNoRecords() (bool, error) {
 		return false, nil
 	}
 	return vacant, err
-}
-
-// rescanTimestamps recomputes the highest timestamp from the batch headers.
-func (s *segment) rescanTimestamps() error {
-	b, err := s.buildIndex()
-	if err != nil {
-		return err
-	}
-	s.newest.Store(b.newest)
-	s.newestOffset.Store(b.newestOffset)
-	s.legacyTimes.Store(false)
-	return nil
 }

@@ -1,8 +1,6 @@
 package partlog_test
 
 import (
-	"encoding/binary"
-	"strings"
 	"testing"
 	"time"
 
@@ -61,7 +59,7 @@ func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
 				mustAppend(t, l, append([]byte(nil), row.batch...), 0)
 			}
 			if reopened {
-				l = reopenEarlier(t, disk, l)
+				l = closeAndOpen(t, disk, l)
 			}
 			policy := partlog.RetentionPolicy{Age: day, Bytes: -1, AheadMax: time.Hour, UpTo: l.EndOffset()}
 			for _, look := range []struct {
@@ -79,67 +77,14 @@ func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
 	}
 }
 
-// reopenEarlier closes a log, converts its time indexes to version 1, and reopens it.
-func reopenEarlier(t testing.TB, disk *partlogtest.CrashFS, l *partlog.Log) *partlog.Log {
+func closeAndOpen(t testing.TB, disk *partlogtest.CrashFS, l *partlog.Log) *partlog.Log {
 	t.Helper()
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	names, err := disk.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	indexes := 0
-	for _, name := range names {
-		base, isTimes := strings.CutSuffix(name, ".timeindex")
-		if !isTimes {
-			continue
-		}
-		indexes++
-		newest := int64(-1)
-		for batch, err := range recordbatch.Split(get(t, disk, base+".log")) {
-			if err != nil {
-				t.Fatal(err)
-			}
-			newest = max(newest, int64(binary.BigEndian.Uint64(batch[35:])))
-		}
-		claim := func(file []byte) []byte {
-			binary.BigEndian.PutUint64(file[32:], uint64(newest))
-			return sealEnvelope(file)
-		}
-		edit(t, disk, base+".index", claim)
-		edit(t, disk, name, func(file []byte) []byte {
-			binary.BigEndian.PutUint32(file[4:], 1)
-			return claim(file)
-		})
-	}
-	if indexes < 2 {
-		t.Fatalf("%d time indexes", indexes)
-	}
 	return mustOpen(t, small(disk))
 }
 
-// A version 1 index misses the newer records of a client that leaves the max timestamp unset. Retention must not rely
-// on it.
-func TestAnEarlierIndexDeletesNothing(t *testing.T) {
-	disk := newDisk()
-	l := mustOpen(t, small(disk))
-	hours := func(n int) int64 { return clock.Add(time.Duration(n) * time.Hour).UnixMilli() }
-	mustAppend(t, l, batchOf(t, 2, 40, hours(0), nil), 0)
-	mustAppend(t, l, claiming(t, hours(10), -1), 0)
-	mustAppend(t, l, claiming(t, hours(10), -1), 0)
-	fill(t, l, 3, 0)
-	l = reopenEarlier(t, disk, l)
-	policy := partlog.RetentionPolicy{Age: 2 * time.Hour, Bytes: -1, AheadMax: 100 * time.Hour, UpTo: l.EndOffset()}
-	if _, err := l.Retain(policy, clock.Add(11*time.Hour)); err != nil || l.StartOffset() != 0 {
-		t.Fatalf("after 11 hours it begins at %d: %v", l.StartOffset(), err)
-	}
-	if _, err := l.Retain(policy, clock.Add(13*time.Hour)); err != nil || l.StartOffset() != l.EndOffset() {
-		t.Fatalf("after 13 hours it begins at %d: %v", l.StartOffset(), err)
-	}
-}
-
-// This must also work with version 1 time indexes.
 func TestLookUpsFindRecordsWhoseHeaderHasNoTime(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, small(disk))
@@ -154,5 +99,5 @@ func TestLookUpsFindRecordsWhoseHeaderHasNoTime(t *testing.T) {
 		}
 	}
 	find(l)
-	find(reopenEarlier(t, disk, l))
+	find(closeAndOpen(t, disk, l))
 }

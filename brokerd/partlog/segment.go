@@ -30,8 +30,6 @@ type segment struct {
 	// newest is the highest timestamp, and newestOffset is the base offset of the first batch with it. They are valid
 	// once index or onFile is set.
 	newest, newestOffset atomic.Int64
-	// legacyTimes is true if newest comes from a version 1 time index and may be too low.
-	legacyTimes atomic.Bool
 	// transactional is true if a batch opens, continues or ends a transaction. It is valid like newest.
 	transactional atomic.Bool
 	// aborts is nil until Log.abortsOf has loaded it. The active segment's is always in memory.

@@ -2,7 +2,6 @@ package partlog
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"math"
 
@@ -73,7 +72,6 @@ func (s *segment) indexes() (*index, *indexFiles, error) {
 	if err == nil {
 		s.newest.Store(head.newest)
 		s.newestOffset.Store(head.newestOffset)
-		s.legacyTimes.Store(x.legacyTimes)
 		s.transactional.Store(x.transactional)
 		s.useFiles(len(x.entries))
 		return nil, s.onFile.Load(), nil
@@ -89,12 +87,8 @@ func (s *segment) indexes() (*index, *indexFiles, error) {
 // readIndexFiles reads the index files and compares them with the log file.
 func (s *segment) readIndexFiles() (*index, indexHead, error) {
 	x, head, err := readIndexFiles(s.opts.FS, s.dir, s.base)
-	switch {
-	case err != nil:
-	case head.base != s.base || head.logBytes != s.size.Load():
+	if err == nil && (head.base != s.base || head.logBytes != s.size.Load()) {
 		err = disk.ErrDamaged
-	case x.legacyTimes && head.newest <= 0:
-		err = fmt.Errorf("%w: time index has no timestamps", disk.ErrDamaged)
 	}
 	return x, head, err
 }

@@ -81,7 +81,7 @@ func newEpochs(list []fsm.LocalPartition) int {
 
 // registration combines a partition's metadata with its topic's configs.
 func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registration {
-	return registration{Partition: *c.New, settings: m.settingsOf(img, c.Name), self: m.cfg.NodeID, belowLevel3: img.Level() < fsm.Level3}
+	return registration{Partition: *c.New, settings: m.settingsOf(img, c.Name), self: m.cfg.NodeID}
 }
 
 // partitionLinesMax is the number of partitions of one delta or request that get a log line each. Thousands of lines would

@@ -29,7 +29,7 @@ func (p *Partition) wantsCompleteMark() bool {
 		return false
 	case p.log.Complete():
 		return true
-	case !s.inSync || s.onlyReplica || s.refused || p.marksAllowed == nil || !p.marksAllowed():
+	case !s.inSync || s.onlyReplica || s.refused:
 		return false
 	}
 	_, unfenced := p.view().member(s.self)

@@ -11,15 +11,13 @@ import (
 
 func TestOnlyAnInSyncDurableReplicaGetsTheCompleteMark(t *testing.T) {
 	for name, change := range map[string]func(*testReplica, *registration){
-		"":             func(*testReplica, *registration) {},
-		"not durable":  func(_ *testReplica, r *registration) { r.settings.Durable = false },
-		"out of sync":  func(_ *testReplica, r *registration) { r.ISR = []int32{2} },
-		"no leader":    func(_ *testReplica, r *registration) { r.Leader = noLeader },
-		"fenced":       func(b *testReplica, _ *registration) { b.active[1] = false },
-		"an old level": func(b *testReplica, _ *registration) { b.marksAllowed = func() bool { return false } },
+		"":            func(*testReplica, *registration) {},
+		"not durable": func(_ *testReplica, r *registration) { r.settings.Durable = false },
+		"out of sync": func(_ *testReplica, r *registration) { r.ISR = []int32{2} },
+		"no leader":   func(_ *testReplica, r *registration) { r.Leader = noLeader },
+		"fenced":      func(b *testReplica, _ *registration) { b.active[1] = false },
 	} {
 		b := newTestReplica(t)
-		b.marksAllowed = func() bool { return true }
 		if _, err := b.log.AppendAsFollower(records(t, 0, 3, 2), 3); err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +36,6 @@ func TestOnlyAnInSyncDurableReplicaGetsTheCompleteMark(t *testing.T) {
 
 func TestAPartitionStaysDurableUntilItsCompleteMarkIsGone(t *testing.T) {
 	b := newTestReplica(t)
-	b.marksAllowed = func() bool { return true }
 	b.lead(5, 1, 2)
 	b.setDurable(true)
 	b.runFlush()

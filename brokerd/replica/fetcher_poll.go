@@ -6,8 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/skiffmq/skiff/fsm"
 )
 
 // A partition that is added during a long poll must not wait for its end, which would add up to 500 ms to a failover.
@@ -59,8 +57,7 @@ func (f *fetcher) endOutdatedPolls(ctx context.Context) {
 		if p.interrupt == nil || !outdated {
 			continue
 		}
-		// Below level 3, the leader may run a build that ignores the request.
-		if !p.inSession || f.m.image.Load().Level() < fsm.Level3 || f.askToEndPolls(ctx) != nil {
+		if !p.inSession || f.askToEndPolls(ctx) != nil {
 			p.interrupt(errInterrupted)
 		}
 	}

@@ -22,7 +22,6 @@ type leaderKind int
 
 const (
 	leaderCurrent       leaderKind = iota
-	leaderOlder                    // ignores requests to end a poll
 	leaderSessionless              // opens no sessions
 	leaderOneConnection            // refuses every second connection
 )
@@ -104,20 +103,17 @@ func (s *testManager) followed(topic byte) fsm.PartitionID {
 func TestANewPartitionEndsThePollAndKeepsTheSessionIfItCan(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		level  int32
 		leader leaderKind
 		want   []int
 	}{
-		"level 3":            {fsm.Level3, leaderCurrent, []int{1, 1, 1}},
-		"older leader":       {fsm.Level2, leaderOlder, []int{1, 2, 3}},
-		"connection refused": {fsm.Level3, leaderOneConnection, []int{1, 2, 3}},
-		"no session":         {fsm.Level3, leaderSessionless, []int{1, 1, 2, 2, 3, 3}},
+		"a session":          {leaderCurrent, []int{1, 1, 1}},
+		"connection refused": {leaderOneConnection, []int{1, 2, 3}},
+		"no session":         {leaderSessionless, []int{1, 1, 2, 2, 3, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, leader := newTestManager(t), &pollingLeader{kind: c.leader, endPoll: make(chan struct{}, 1)}
 				s.cfg.Dial, s.cfg.Listener = leader.dial, "PLAINTEXT"
-				s.write(&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureVersion, Level: c.level}}})
 				s.registerBroker2(&metadatav1.Listener{Name: "PLAINTEXT", Host: "b2", Port: 9092})
 				for topic := range byte(3) {
 					s.followed(topic + 1)

@@ -14,8 +14,7 @@ import (
 
 // followerSession is the follower's side of a FetchSession. It ends with the connection.
 type followerSession struct {
-	// id is 0 until the leader has opened a session. Every request then lists all partitions and asks for one. A leader of
-	// an older release never opens one.
+	// id is 0 until the leader has opened a session. Every request then lists all partitions and asks for one.
 	id, epoch int32
 	// brokerEpoch is this broker's epoch when the session began.
 	brokerEpoch int64

@@ -60,9 +60,10 @@ func TestADurableLeaderCountsWhatIsFlushed(t *testing.T) {
 	b.runFlush()
 	b.wantHigh(5, "after the flush")
 
+	b.setDurable(false)
+	b.runFlush() // removes the complete mark
 	b.mustAppend(1)
 	b.fetchAs(2, 6)
-	b.setDurable(false)
 	b.wantHigh(6, "after the topic stopped being durable")
 }
 

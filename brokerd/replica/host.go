@@ -25,8 +25,6 @@ type host struct {
 	requestFlush func(*Partition)
 	// flushLog gives a log its own fsync.
 	flushLog func(*partlog.Log) error
-	// marksAllowed reports whether a log may get the complete mark. If it is nil, none may.
-	marksAllowed func() bool
 	// positionChanged asks a follower's fetcher to check the partition before its next request. It does not block. It is nil
 	// under a PartitionDriver.
 	positionChanged func(fsm.PartitionID)
@@ -44,7 +42,7 @@ type host struct {
 func (m *Manager) newHost(d *directory) *host {
 	return &host{
 		newView: m.newView, directoryOnline: m.directoryOnline, isolated: m.isolated, requestFlush: d.committer.add,
-		flushLog: func(l *partlog.Log) error { return d.journal.Flush(l) }, marksAllowed: d.journal.allowed.Load,
+		flushLog:        func(l *partlog.Log) error { return d.journal.Flush(l) },
 		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
 		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting, logger: m.logger, repairs: m.repairs,
 		tails: tailStore{fs: cmp.Or[partlog.FS](m.cfg.Log.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},

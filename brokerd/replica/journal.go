@@ -47,8 +47,6 @@ type JournalConfig struct {
 type directoryJournal struct {
 	// Journal is nil if the directory was offline at startup.
 	*partlog.Journal
-	// allowed is set by AllowJournal.
-	allowed atomic.Bool
 	// flushes counts the fsyncs of logs in this interval. wanted receives a value when it reaches afterFlushes.
 	flushes      atomic.Int64
 	afterFlushes int64
@@ -65,21 +63,6 @@ func (j *directoryJournal) usable() bool { return j.Ready() && j.absence.Load() 
 // watchJournal remembers which file is the journal.
 func (d *directory) watchJournal() {
 	d.journal.pathWatch, _ = disk.WatchPath(filepath.Join(d.Path, partlog.JournalName)) // without a file, Check returns nil
-}
-
-// AllowJournal lets a log directory use a journal and complete marks. Call it once the directory's meta file makes older
-// builds refuse it. They would ignore the journal, and leave the marks in place when they are no longer true.
-func (m *Manager) AllowJournal(path string) {
-	for _, d := range m.online() {
-		if d.Path != path || d.journal.allowed.Swap(true) {
-			continue
-		}
-		for _, p := range m.openPartitions() {
-			p.mu.Lock()
-			p.scheduleFlush()
-			p.mu.Unlock()
-		}
-	}
 }
 
 // ReplayJournal writes the records in the journal of a log directory to their logs, and logs damage. A tool calls it before
@@ -155,7 +138,7 @@ func (d *directory) journalDamaged(what string) {
 
 // countFlush counts the fsync of one log.
 func (j *directoryJournal) countFlush() {
-	if j.allowed.Load() && j.flushes.Add(1) == j.afterFlushes {
+	if j.flushes.Add(1) == j.afterFlushes {
 		signal(j.wanted)
 	}
 }

@@ -28,10 +28,9 @@ type movedStray struct {
 	at          time.Time
 }
 
-// noteMoved records a new stray if its partition has moved. Below level 3, the metadata forgets unclean elections, so no
-// stray is known to be spare.
+// noteMoved records a new stray if its partition has moved.
 func (m *Manager) noteMoved(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
-	if past == nil || past.Lineage().ID != img.Lineage().ID || past.Level() < fsm.Level3 {
+	if past == nil || past.Lineage().ID != img.Lineage().ID {
 		return
 	}
 	was, _ := past.Partition(id)

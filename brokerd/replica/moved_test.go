@@ -21,29 +21,27 @@ func TestAMovedReplicaRelievesItsDisk(t *testing.T) {
 	away := func(s *testManager, id fsm.PartitionID) { s.reassign(id, []int32{2}, 2) }
 	for name, c := range map[string]struct {
 		free  int64
-		level int32
 		leave func(*testManager, fsm.PartitionID)
 		left  int
 	}{
-		"moved":         {19, fsm.Level3, away, 0},
-		"enough space":  {21, fsm.Level3, away, 1},
-		"below level 3": {19, fsm.Level3 - 1, away, 1},
-		"deleted":       {19, fsm.Level3, (*testManager).remove, 1},
-		"moved and deleted": {19, fsm.Level3, func(s *testManager, id fsm.PartitionID) {
+		"moved":        {19, away, 0},
+		"enough space": {21, away, 1},
+		"deleted":      {19, (*testManager).remove, 1},
+		"moved and deleted": {19, func(s *testManager, id fsm.PartitionID) {
 			away(s, id)
 			s.remove(id)
 		}, 1},
-		"under-replicated": {19, fsm.Level3, func(s *testManager, id fsm.PartitionID) { s.reassign(id, []int32{2, 3}, 2) }, 1},
-		"out of sync when it left": {19, fsm.Level3, func(s *testManager, id fsm.PartitionID) {
+		"under-replicated": {19, func(s *testManager, id fsm.PartitionID) { s.reassign(id, []int32{2, 3}, 2) }, 1},
+		"out of sync when it left": {19, func(s *testManager, id fsm.PartitionID) {
 			s.reassign(id, []int32{1, 2, 3}, 2)
 			away(s, id)
 		}, 1},
-		"unclean election": {19, fsm.Level3, func(s *testManager, id fsm.PartitionID) {
+		"unclean election": {19, func(s *testManager, id fsm.PartitionID) {
 			s.reassign(id, []int32{1, 2, 3}, 1)
 			only := &metadatav1.BrokerIDs{Ids: []int32{2}}
 			s.change(id, &metadatav1.PartitionChange{Replicas: only, Isr: only, Leader: new(int32(2)), Recovering: new(true)})
 		}, 1},
-		"untrusted metadata": {19, fsm.Level3, func(s *testManager, id fsm.PartitionID) {
+		"untrusted metadata": {19, func(s *testManager, id fsm.PartitionID) {
 			away(s, id)
 			s.untrusted.Store(true)
 		}, 1},
@@ -54,7 +52,6 @@ func TestAMovedReplicaRelievesItsDisk(t *testing.T) {
 				s := newTestManager(t)
 				s.strayFree, s.space = 1, func(string) (int64, int64, error) { return c.free << 30, 100 << 30, nil }
 				s.restart()
-				s.write(&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureVersion, Level: c.level}}})
 				id := s.replicated(1)
 				s.append(id)
 				c.leave(s, id)

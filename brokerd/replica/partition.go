@@ -104,28 +104,13 @@ type registration struct {
 	fsm.Partition
 	settings *topicconfig.Settings
 	self     int32
-	// belowLevel3 is true if the controller may run an older build, which counts adding replicas for min.insync.replicas.
-	belowLevel3 bool
 }
 
 func (r registration) committed() committed {
-	c := committed{replicas: r.Replicas, isr: r.ISR, directories: r.Directories, partitionEpoch: r.PartitionEpoch}
-	if !r.belowLevel3 {
-		c.adding = r.Adding
-	}
-	return c
+	return committed{replicas: r.Replicas, adding: r.Adding, isr: r.ISR, directories: r.Directories, partitionEpoch: r.PartitionEpoch}
 }
 
 func (r registration) inISR() bool { return slices.Contains(r.ISR, r.self) }
-
-// uncleanEpoch returns the leader epoch of the latest unclean election, or 0. Below level 3 the metadata shows such an
-// election only until a follower has joined the ISR.
-func (r registration) uncleanEpoch() int32 {
-	if r.UncleanEpoch == 0 && r.Recovering {
-		return r.LeaderEpoch
-	}
-	return r.UncleanEpoch
-}
 
 // stale reports whether r is older than the partition's state (I19). That happens when the response to an ISR proposal
 // arrives before the metadata. mu must be held.
@@ -207,7 +192,7 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 	}
 	p.failed = nil
 	p.failure.Store(nil)
-	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high, inISR: r.inISR(), uncleanEpoch: r.uncleanEpoch()}
+	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high, inISR: r.inISR(), uncleanEpoch: r.UncleanEpoch}
 	p.scheduleFlush()
 	p.waiters.wakeAll()
 	return true, nil

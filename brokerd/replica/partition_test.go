@@ -312,9 +312,6 @@ func TestAddedReplicasCountOnceTheMoveMayHaveCompleted(t *testing.T) {
 	want("after the response to a proposal", 2)
 	b.updateRegistration(r)
 	want("when the metadata shows that the move still runs", 1)
-	r.belowLevel3 = true
-	b.updateRegistration(r)
-	want("when the controller may be older", 2)
 }
 
 func TestAFollowerIgnoresResponsesOfOtherEpochs(t *testing.T) {

@@ -227,7 +227,7 @@ func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
 	if old == nil || old.LeaderEpoch == c.New.LeaderEpoch {
 		return false
 	}
-	if old.AwaitingInventory || (registration{Partition: *c.New}).uncleanEpoch() != c.New.LeaderEpoch {
+	if old.AwaitingInventory || c.New.UncleanEpoch != c.New.LeaderEpoch {
 		return false
 	}
 	isDown := func(id int32) bool {

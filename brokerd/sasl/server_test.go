@@ -69,7 +69,7 @@ func imageOf(tb testing.TB, records ...*metadatav1.Record) *fsm.Image {
 	tb.Helper()
 	id := fsm.UUID{1, 2, 3}
 	img := must(fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: id.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: id.Bytes()}, NextMetadataOffset: 1, Level: fsm.Level2,
+		ClusterId: id.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: id.Bytes()}, NextMetadataOffset: 1,
 	}))
 	img, _, err := fsm.FoldBatches(img, []*metadatav1.Batch{{TimeMs: 1, Records: records}}, 1)
 	if err != nil {

@@ -44,17 +44,8 @@ func AddFlags(set *pflag.FlagSet, role Role) *Flags {
 		f.add("data-dir", "log.dirs", "data `DIRECTORY`, or several separated by commas")
 		f.add("rack", "broker.rack", "`RACK` of the broker")
 	}
-	set.SetNormalizeFunc(acceptData)
 	RefuseEmpty(set)
 	return f
-}
-
-// acceptData reads --data as --data-dir, for existing scripts. In other commands, --data is the directory of `skiff up`.
-func acceptData(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-	if name == "data" {
-		return "data-dir"
-	}
-	return pflag.NormalizedName(name)
 }
 
 func (f *Flags) add(flag, key, usage string) {

@@ -237,7 +237,6 @@ var keys = []Key{
 	{Name: "snapshot.archive.retention.ms", Default: "-1", kind: integer(-1, maxInt64), roles: RoleQuorum, Doc: "How long snapshots are kept in snapshot.archive.dir; -1 means forever. The newest valid snapshot is always kept."},
 	{Name: "metadata.history.retention.bytes", Default: "1073741824", kind: integer(-1, maxInt64), roles: RoleQuorum, Doc: "Disk space for the metadata history that `skiff history` reads; 0 selects the default, and -1 disables the history."},
 	{Name: "metadata.history.retention.ms", Default: "2592000000", kind: integer(1, maxInt64), roles: RoleQuorum, Doc: "How long a quorum node keeps the metadata history that `skiff history` reads."},
-	{Name: "raft.log.store", Default: "bolt", kind: oneOf("bolt", "wal"), roles: RoleQuorum, Doc: "Storage engine of the Raft log. Only bolt is supported; wal is refused."},
 	{Name: "raft.multiplier", Default: "1", kind: integer(1, 10), roles: RoleQuorum, Doc: "Multiplier for Raft's 500 ms timeouts. Raise it for slow disks or networks."},
 	{Name: "admin.metrics.topics.max", Default: "1000", kind: integer(1, maxInt32), roles: RoleBroker, Doc: "Maximum number of topics that have their own series in a metric. For consumer lag it counts pairs of group and topic. The rest is summed as \"(other)\"."},
 	{Name: "admin.metrics.partitions.max", Default: "2000", kind: integer(0, maxInt32), roles: RoleBroker, Doc: "Maximum number of partitions that have their own series in a metric. A topic that does not fit is summed as partition \"(all)\". 0 sums every topic."},

@@ -63,17 +63,15 @@ func TestFlagsStandForKeys(t *testing.T) {
 	}
 }
 
-func TestDataMeansDataDir(t *testing.T) {
+func TestDataDirSetsTheKeyOfTheRole(t *testing.T) {
 	for role, key := range map[Role]string{RoleQuorum: "metadata.log.dir", RoleBroker: "log.dirs"} {
-		for _, flag := range []string{"--data-dir", "--data"} {
-			set := pflag.NewFlagSet(role.String(), pflag.ContinueOnError)
-			f := AddFlags(set, role)
-			if err := set.Parse([]string{flag, "/d"}); err != nil {
-				t.Fatal(err)
-			}
-			if in, err := f.Input(); err != nil || len(in.Flags) != 1 || in.Flags[0].Key != key || in.Flags[0].Value != "/d" {
-				t.Errorf("%s %s /d sets %v (%v), want %s", role, flag, in.Flags, err, key)
-			}
+		set := pflag.NewFlagSet(role.String(), pflag.ContinueOnError)
+		f := AddFlags(set, role)
+		if err := set.Parse([]string{"--data-dir", "/d"}); err != nil {
+			t.Fatal(err)
+		}
+		if in, err := f.Input(); err != nil || len(in.Flags) != 1 || in.Flags[0].Key != key || in.Flags[0].Value != "/d" {
+			t.Errorf("%s --data-dir /d sets %v (%v), want %s", role, in.Flags, err, key)
 		}
 	}
 }

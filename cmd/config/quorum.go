@@ -97,10 +97,6 @@ func (v *Values) quorum() (*Quorum, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.word("raft.log.store") == "wal" {
-		return nil, v.problem("raft.log.store", "remove the setting. If the node was initialised with it, start it with an empty directory and run `skiff quorum replace` with its id, "+
-			"or restore a snapshot on empty nodes", "this version supports only bolt")
-	}
 	q := &Quorum{
 		Node:             node,
 		AutoJoin:         v.flag("controller.quorum.auto.join.enable"),

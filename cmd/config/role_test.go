@@ -35,7 +35,7 @@ func TestDefaultsAreKafkasAndLoopback(t *testing.T) {
 	if b.Topic != (TopicDefaults{}) || b.InterBroker != "PLAINTEXT" {
 		t.Errorf("got %+v, inter broker %q", b.Topic, b.InterBroker)
 	}
-	q, err := LoadQuorum(quorumFlags(flagged("raft.log.store", "bolt"))) // existing files may set it
+	q, err := LoadQuorum(quorumFlags())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,6 @@ func TestQuorumIsRefused(t *testing.T) {
 		"two listeners": {flagged("listeners", "A://:1,B://:2"), "exactly one listener, found 2"},
 		"other name":    {flagged("controller.listener.names", "OTHER"), "found 0"},
 		"tls":           {flagged("listener.security.protocol.map", "CONTROLLER:SSL"), "has no certificate"},
-		"raft-wal":      {flagged("raft.log.store", "wal"), "supports only bolt"},
 		"peer twice":    {flagged("controller.quorum.peers", "1@a:1,1@b:1"), "id@host:port"},
 	} {
 		t.Run(name, func(t *testing.T) {

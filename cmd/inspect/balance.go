@@ -8,7 +8,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // Balance is the state of the controller's balancer.
@@ -99,13 +98,12 @@ func BalanceOf(resp *controllerv1.DescribeBalanceResponse) Balance {
 	return b
 }
 
-// Balance returns the balancer's state with its latest plan, which may be some seconds old. It is empty if the active
-// controller runs an older build.
+// Balance returns the balancer's state with its latest plan, which may be some seconds old.
 func (c *Cluster) Balance(ctx context.Context) (Balance, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	resp, err := c.quorum.DescribeBalance(ctx, &controllerv1.DescribeBalanceRequest{})
-	if err != nil && client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION {
+	if err != nil {
 		return Balance{}, fmt.Errorf("read the state of the balancer: %w", err)
 	}
 	return BalanceOf(resp), nil

@@ -3,7 +3,6 @@ package inspect
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -134,7 +133,7 @@ func (c *Cluster) healthReports(ctx context.Context) (map[int32]*quorumv1.Health
 			}
 		}
 	}
-	if newest == nil && !errors.Is(failed, client.ErrOlderNode) {
+	if newest == nil {
 		return nil, failed
 	}
 	return newest, nil

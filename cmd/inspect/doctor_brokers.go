@@ -39,7 +39,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 	effects, later = append(effects, s.missingInternalTopics()...), append(later, s.uncompactedInternalTopics()...)
 	// An empty result of Concat is nil, which would be null in JSON.
 	r.Problems = append(r.Problems, slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
-	r.Notes = append(r.Notes, slices.Concat(notes, s.uncleanNotes(), s.durabilityNotes(), s.cappedMinISRNotes(), s.transactionsTopicNotes(), s.thinInternalTopicNotes())...)
+	r.Notes = append(r.Notes, slices.Concat(notes, s.uncleanNotes(), s.cappedMinISRNotes(), s.transactionsTopicNotes(), s.thinInternalTopicNotes())...)
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader, %d are below min.insync.replicas, %d are under-replicated",
 		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions(), partitions.underMinISR.count, partitions.underReplicated))
 }

@@ -75,16 +75,3 @@ func TestDoctorNamesUnsafeConfigsOfInternalTopics(t *testing.T) {
 		}
 	})
 }
-
-func TestDoctorSaysWhichClientsNeedLevel3(t *testing.T) {
-	t.Parallel()
-	for level, want := range map[int32]bool{fsm.Level2: true, fsm.Level3: false} {
-		s := examinedQuorum(3)
-		for _, n := range s.Nodes {
-			n.result.Status.Level = level
-		}
-		if notes := strings.Join(s.notes(), "; "); strings.Contains(notes, "refuse transactions") != want {
-			t.Errorf("the notes at level %d are %q", level, notes)
-		}
-	}
-}

@@ -50,20 +50,3 @@ func TestDoctorNamesADamagedOrAbsentJournal(t *testing.T) {
 		t.Errorf("got the notes %q", notes)
 	}
 }
-
-func TestDoctorWarnsOfADurableTopicOnAnOlderBroker(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := brokerdtest.New(t, 1, 1, nil)
-		notes := func(level int32) string {
-			b := &fsm.Broker{ID: 1, Features: []fsm.Feature{{Name: fsm.FeatureVersion, Max: level}}}
-			return strings.Join((&brokerSurvey{image: c.Image(), brokers: []*probedBroker{{Broker: b}}}).durabilityNotes(), "")
-		}
-		c.CreateTopic("clicks", 1, 1, nil)
-		before := notes(fsm.Level2)
-		c.CreateTopic("payments", 1, 1, map[string]*string{"flush.messages": new("1")})
-		if before != "" || notes(fsm.Level3) != "" || !strings.Contains(notes(fsm.Level2), "topic payments") {
-			t.Errorf("without a durable topic %q, on a new broker %q, on an older one %q", before, notes(fsm.Level3), notes(fsm.Level2))
-		}
-	})
-}

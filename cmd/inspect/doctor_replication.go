@@ -215,28 +215,6 @@ func (s *brokerSurvey) waitsForTurn(id int32, copies map[copyRoute]bool) bool {
 	return true
 }
 
-// durabilityNotes names the brokers that ignore flush.messages and flush.ms, if they have a replica that relies on them.
-func (s *brokerSurvey) durabilityNotes() (notes []string) {
-	for _, b := range s.brokers {
-		if slices.ContainsFunc(b.Features, func(f fsm.Feature) bool { return f.Name == fsm.FeatureVersion && f.Max >= fsm.Level3 }) {
-			continue
-		}
-		var checked fsm.UUID
-		for id := range s.image.PartitionsOf(b.ID) {
-			topic, ok := s.image.Topic(id.Topic)
-			if !ok || id.Topic == checked {
-				continue
-			}
-			if checked = id.Topic; topicconfig.Of(s.image, nil, topic.Name()).Durable {
-				notes = append(notes, fmt.Sprintf("%s runs an older build that ignores flush.messages and flush.ms, so a power failure can lose acknowledged records of topic %s; upgrade it",
-					b.name(), topic.Name()))
-				break
-			}
-		}
-	}
-	return notes
-}
-
 // cappedMinISRNotes names the partitions with fewer replicas than min.insync.replicas. The controller refuses such a
 // value for a topic, but the cluster's default or a reassignment can still cause it.
 func (s *brokerSurvey) cappedMinISRNotes() []string {

@@ -51,7 +51,7 @@ type probedBroker struct {
 	probes []listenerProbe
 	// dialError is nil if the listener that this command would use has responded.
 	dialError error
-	// health is its last report in the current broker epoch, and healthAge the age of that. It is nil for an older build.
+	// health is its last report in the current broker epoch, and healthAge the age of that. It is nil before the first report.
 	health    *quorumv1.BrokerHealth
 	healthAge time.Duration
 	// reaches lists the quorum nodes that have a current report.
@@ -99,7 +99,7 @@ func (c *Cluster) fetchBrokers(ctx context.Context, status Quorum) (*brokerSurve
 	defer quorum.Close()
 	img := status.image
 	if img == nil || img.Lineage().ID != node.lineage {
-		img, err = ReadPublic(ctx, quorum, node.Address, node.MetadataOffset+1)
+		img, err = quorum.PublicImage(ctx, node.Address, nil)
 		if img == nil || img.AppliedOffset() < node.MetadataOffset {
 			return nil, fmt.Errorf("read the metadata: %w", cmp.Or(err, context.DeadlineExceeded))
 		}
@@ -132,7 +132,7 @@ func (c *Cluster) surveyBrokers(ctx context.Context, quorum *client.Client, stat
 		probes.Go(func() { p.probes, p.dialError = c.cfg.probeBroker(ctx, b) })
 		if b.Fenced && node.Active {
 			probes.Go(func() {
-				if resp, err := quorum.Diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &b.ID}); err == nil { // older builds lack the call
+				if resp, err := quorum.Diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &b.ID}); err == nil {
 					p.refusal = resp.GetRefusedRegistration()
 				}
 			})
@@ -161,7 +161,7 @@ func fetchHealth(ctx context.Context, c *client.Client, status Quorum) (reports 
 		}
 		all.Go(func() {
 			var err error
-			if reports[i], err = c.ListHealth(ctx, n.Address); n.Directory == known.Directory && !errors.Is(err, client.ErrOlderNode) {
+			if reports[i], err = c.ListHealth(ctx, n.Address); n.Directory == known.Directory {
 				failed = err
 			}
 		})

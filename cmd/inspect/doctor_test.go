@@ -53,23 +53,21 @@ func TestDoctorNamesTheCauseFirst(t *testing.T) {
 		"lost disk":              {func() { s.wipe(2) }, ProblemLostDisk, "`skiff quorum replace 103`"},
 		"lost disk and one down": {func() { s.wipe(2); s.silence(1) }, ProblemNoMajority, "start node 102"},
 		"two lost disks":         {func() { s.wipe(2); s.wipe(1); s.Nodes[0].DiskLow = true }, ProblemNoMajority, "skiff quorum recover"},
-		"lost disk at level 1": {func() { s.wipe(2); s.Nodes[0].result.Status.Level, s.Nodes[1].result.Status.Level = 1, 1 },
-			ProblemLostDisk, "skiff.version=2 --without 103"},
-		"empty elsewhere":     {func() { s.wipe(2); s.Nodes[2].Address = "new:1" }, ProblemLostDisk, "`skiff quorum replace 103@new:1`"},
-		"wrong cluster":       {func() { s.Nodes[2].Cluster = "Y" }, ProblemWrongCluster, "mount the volume of cluster X on node 103"},
-		"full disk":           {func() { s.Nodes[2].DiskLow = true }, ProblemDisk, "the disk of node 103 is nearly full"},
-		"stalled disk":        {func() { third().DiskStalled, s.Nodes[2].Ready = "disk: append", false }, ProblemDisk, "node 103 is waiting for its disk"},
-		"frozen by old build": {func() { third().NewestLevel, s.Nodes[2].Frozen = 0, true }, ProblemVersion, "node 103 runs an older build"},
-		"frozen":              {func() { s.Nodes[2].Frozen = true }, ProblemNotReady, "skiff log dump"},
-		"not registered":      {func() { third().NotRegistered = "no such host" }, ProblemAddress, "advertised.listeners"},
-		"fast clock":          {func() { third().TimeMs += 1100 }, ProblemClock, "node 103 differs most"},
-		"slow clock":          {func() { third().TimeMs -= 1100 }, ProblemClock, "node 103 differs most"},
-		"slow response":       {func() { third().TimeMs += 5000; s.Nodes[2].result.received = time.UnixMilli(third().GetTimeMs()) }, "", ""},
-		"expired majority":    {func() { fail(expired, 1, 2) }, ProblemCertificate, "`skiff pki renew` and install the new files for node 102"},
-		"our own certificate": {func() { fail(unknownCA, 0, 1, 2) }, ProblemCertificate, "give this command a certificate"},
-		"second quorum":       {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, ProblemTwoQuorums, "1/x and 2/y"},
-		"two controllers":     {func() { s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y" }, ProblemTwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
-		"rolled back":         {func() { third().RolledBack = "broker 1 is ahead" }, ProblemRolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
+		"empty elsewhere":        {func() { s.wipe(2); s.Nodes[2].Address = "new:1" }, ProblemLostDisk, "`skiff quorum replace 103@new:1`"},
+		"wrong cluster":          {func() { s.Nodes[2].Cluster = "Y" }, ProblemWrongCluster, "mount the volume of cluster X on node 103"},
+		"full disk":              {func() { s.Nodes[2].DiskLow = true }, ProblemDisk, "the disk of node 103 is nearly full"},
+		"stalled disk":           {func() { third().DiskStalled, s.Nodes[2].Ready = "disk: append", false }, ProblemDisk, "node 103 is waiting for its disk"},
+		"frozen by old build":    {func() { third().NewestLevel, s.Nodes[2].Frozen = 0, true }, ProblemVersion, "node 103 runs an older build"},
+		"frozen":                 {func() { s.Nodes[2].Frozen = true }, ProblemNotReady, "skiff log dump"},
+		"not registered":         {func() { third().NotRegistered = "no such host" }, ProblemAddress, "advertised.listeners"},
+		"fast clock":             {func() { third().TimeMs += 1100 }, ProblemClock, "node 103 differs most"},
+		"slow clock":             {func() { third().TimeMs -= 1100 }, ProblemClock, "node 103 differs most"},
+		"slow response":          {func() { third().TimeMs += 5000; s.Nodes[2].result.received = time.UnixMilli(third().GetTimeMs()) }, "", ""},
+		"expired majority":       {func() { fail(expired, 1, 2) }, ProblemCertificate, "`skiff pki renew` and install the new files for node 102"},
+		"our own certificate":    {func() { fail(unknownCA, 0, 1, 2) }, ProblemCertificate, "give this command a certificate"},
+		"second quorum":          {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, ProblemTwoQuorums, "1/x and 2/y"},
+		"two controllers":        {func() { s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y" }, ProblemTwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
+		"rolled back":            {func() { third().RolledBack = "broker 1 is ahead" }, ProblemRolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s = examinedQuorum(3)
@@ -106,7 +104,7 @@ func TestALatentProblemLeavesTheQuorumHealthy(t *testing.T) {
 		"clock":          func(st *quorumv1.StatusResponse) { st.TimeMs += 1100 },
 		"second quorum":  func(st *quorumv1.StatusResponse) { st.SecondQuorum = "lineages 1/x and 2/y" },
 		"not registered": func(st *quorumv1.StatusResponse) { st.NotRegistered = "no such host" },
-		"older build":    func(st *quorumv1.StatusResponse) { st.NewestLevel = fsm.Level2 },
+		"older build":    func(st *quorumv1.StatusResponse) { st.NewestLevel = fsm.NewestLevel - 1 },
 	} {
 		s := examinedQuorum(3)
 		change(s.Nodes[2].result.Status)
@@ -251,7 +249,7 @@ func TestDoctorRemembersTheCertificateOfAStoppedBroker(t *testing.T) {
 }
 
 func goldenImage(t *testing.T) *fsm.Image {
-	file, err := os.Open("../../fsm/testdata/golden/5-full.snapshot")
+	file, err := os.Open("../../fsm/testdata/golden/9-full.snapshot")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -70,9 +70,6 @@ func (c *Cluster) History(ctx context.Context, req *quorumv1.HistoryRequest) (r 
 	if err != nil {
 		return r, err
 	}
-	if by := req.GetPrincipal(); by != "" { // an older quorum node ignores this filter
-		t.List = slices.DeleteFunc(t.List, func(e *quorumv1.HistoryEvent) bool { return e.GetCause().GetPrincipal() != by })
-	}
 	for _, g := range t.Gaps {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("node %d has no events from metadata offset %d to %d: %s", t.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason()))
 	}

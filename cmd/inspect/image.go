@@ -35,17 +35,17 @@ func WithCatchUpTimeout(ctx context.Context, timeout time.Duration) (context.Con
 // For "" it returns metadata that is at least as new as the active controller's, or a warning.
 func (c *Cluster) ImageAt(ctx context.Context, moment string) (Result[*fsm.Image], error) {
 	if moment != "" {
-		return c.readAsOf(ctx, moment, publicAsOf)
+		return c.readAsOf(ctx, moment, (*client.Client).PublicImage)
 	}
-	return c.readImage(ctx, func(target int64) (*fsm.Image, error) {
+	return c.readImage(ctx, func(int64) (*fsm.Image, error) {
 		if active := c.quorum.ActiveController(); active != "" {
-			if img, err := ReadPublic(ctx, c.quorum, active, target); img != nil || client.IsDenial(err) {
+			if img, err := c.quorum.PublicImage(ctx, active, nil); img != nil || client.IsDenial(err) {
 				return img, err
 			}
 		}
 		for {
 			if known := c.inspectQuorum(ctx, c.cfg.Timeout/5).reference(); known != nil {
-				return ReadPublic(ctx, c.quorum, known.Address, target)
+				return c.quorum.PublicImage(ctx, known.Address, nil)
 			}
 			if !sleep.For(ctx, nodePoll) {
 				return nil, ctx.Err()
@@ -60,16 +60,6 @@ func (c *Cluster) FullImageAt(ctx context.Context, moment string) (Result[*fsm.I
 		return c.readAsOf(ctx, moment, (*client.Client).ImageAsOf)
 	}
 	return c.readImage(ctx, func(target int64) (*fsm.Image, error) { return followUntil(ctx, c.quorum, target) })
-}
-
-// ReadPublic returns the public metadata of one node. An older node has only the complete metadata, for super users;
-// target is then passed to followUntil.
-func ReadPublic(ctx context.Context, c *client.Client, address string, target int64) (*fsm.Image, error) {
-	img, err := c.PublicImage(ctx, address, nil)
-	if errors.Is(err, client.ErrOlderNode) {
-		return followUntil(ctx, c, target)
-	}
-	return img, err
 }
 
 // readImage calls read with the active controller's next metadata offset, or with -1 if there is no such controller.

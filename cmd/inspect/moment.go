@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"time"
 
@@ -42,15 +41,6 @@ func TimeText(ms int64) string {
 // maxClockSkew is how far --as-of may be in the future. Times copied from `skiff history` come from the controller's
 // clock, which may be ahead of this machine's.
 const maxClockSkew = time.Minute
-
-// publicAsOf is like [client.Client.ImageAsOf], but asks for [fsm.Image.Public] unless the node is too old for that.
-func publicAsOf(c *client.Client, ctx context.Context, address string, at *quorumv1.AsOf) (*fsm.Image, error) { //nolint:revive // the signature of a method expression
-	img, err := c.PublicImage(ctx, address, at)
-	if errors.Is(err, client.ErrOlderNode) {
-		return c.ImageAsOf(ctx, address, at)
-	}
-	return img, err
-}
 
 func (c *Cluster) readAsOf(ctx context.Context, moment string, read func(*client.Client, context.Context, string, *quorumv1.AsOf) (*fsm.Image, error)) (r Result[*fsm.Image], _ error) {
 	now := time.Now()

@@ -38,7 +38,7 @@ type Node struct {
 	// Behind and LastHeardMs are the fields of [quorumv1.Member]. They are nil without an active controller.
 	Behind      *uint64 `json:"behind,omitempty"`
 	LastHeardMs *int64  `json:"last_heard_ms,omitempty"`
-	// Build is the node's release. Builds of level 1 do not report it.
+	// Build is the node's release.
 	Build string `json:"build"`
 	// Unconfirmed is set between a restore and `skiff quorum confirm`.
 	Unconfirmed bool `json:"unconfirmed"`

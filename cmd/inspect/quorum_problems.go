@@ -249,7 +249,7 @@ func (s Quorum) summary() string {
 
 // level returns the highest level of skiff.version among the nodes in known.Lineage.
 func (s Quorum) level(known *Node) int32 {
-	level := fsm.Level1
+	var level int32
 	for _, n := range s.Nodes {
 		if n.Lineage == known.Lineage {
 			level = max(level, n.result.Status.GetLevel())
@@ -263,12 +263,9 @@ func (s Quorum) notes() []string {
 	if s.Unconfirmed() {
 		notes = append(notes, "only configs can be changed until you run `skiff quorum confirm`")
 	}
-	if known := s.reference(); known != nil && s.level(known) < fsm.NewestLevel {
+	if known := s.reference(); known != nil && max(fsm.FirstLevel, s.level(known)) < fsm.NewestLevel {
 		notes = append(notes, fmt.Sprintf("the cluster is at %[1]s %[2]d; when every node is upgraded, run `skiff feature upgrade %[1]s=%[3]d --dry-run`",
 			fsm.FeatureVersion, s.level(known), fsm.NewestLevel))
-		if s.level(known) < fsm.Level3 {
-			notes = append(notes, "until then, the brokers refuse transactions and consumers with group.protocol=consumer")
-		}
 	}
 	for _, n := range s.Nodes {
 		if ms := n.result.Status.GetCertificateExpiresMs(); ms != 0 {

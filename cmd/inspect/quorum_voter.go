@@ -123,7 +123,7 @@ func (s Quorum) silentVoter(known *Node, v Voter, majority bool) *Problem {
 	case localFix != "" || !majority:
 		return cmp.Or(s.local.certificateExit(n.name(), v.ID), s.wrongID(n), newProblem(ProblemNodeDown, fix, "%s does not answer", n.name()))
 	}
-	fix += fmt.Sprintf("; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, s.replaceAdvice(known, v, n))
+	fix += fmt.Sprintf("; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, replaceAdvice(v, n))
 	return cmp.Or(s.wrongID(n), newProblem(ProblemNodeDown, fix, "%s does not answer (%s): %s", n.name(), address, cmp.Or(n.Trouble, "no node with this id was found")))
 }
 
@@ -134,7 +134,7 @@ func (s Quorum) emptyVoter(known *Node, v Voter) *Problem {
 		return newProblem(ProblemNotReady, n.name()+" joins by itself, usually within 30 s; if it does not, correct what it is waiting for",
 			"%s is waiting to join with an empty directory: %s", n.name(), waiting)
 	}
-	p := newProblem(ProblemLostDisk, fmt.Sprintf("if the volume of %s is only unmounted, mount it and restart the node; otherwise %s", n.name(), s.replaceAdvice(known, v, n)),
+	p := newProblem(ProblemLostDisk, fmt.Sprintf("if the volume of %s is only unmounted, mount it and restart the node; otherwise %s", n.name(), replaceAdvice(v, n)),
 		"%s has lost its disk: its data directory is empty", n.name())
 	p.diskGone = true
 	if !known.Active {
@@ -157,22 +157,18 @@ func (n Node) member(v Voter) *quorumv1.Member {
 	return nil
 }
 
-// replaceAdvice returns the commands that replace the voter v by the node n.
-func (s Quorum) replaceAdvice(known *Node, v Voter, n Node) string {
-	text := fmt.Sprintf("run `skiff quorum replace %d`", v.ID)
+// replaceAdvice returns the command that replaces the voter v by the node n.
+func replaceAdvice(v Voter, n Node) string {
 	if n.Address != v.Address {
-		text = fmt.Sprintf("run `skiff quorum replace %d@%s`", v.ID, n.Address)
+		return fmt.Sprintf("run `skiff quorum replace %d@%s`", v.ID, n.Address)
 	}
-	if s.level(known) < fsm.Level2 {
-		text += fmt.Sprintf(", after `skiff feature upgrade %s=%d --without %d`", fsm.FeatureVersion, fsm.Level2, v.ID)
-	}
-	return text
+	return fmt.Sprintf("run `skiff quorum replace %d`", v.ID)
 }
 
 // ownProblem returns what a node reports about its build and its disk, or nil.
 func (n Node) ownProblem(level int32) *Problem {
 	st := n.result.Status
-	switch newest := max(fsm.Level1, st.GetNewestLevel()); {
+	switch newest := st.GetNewestLevel(); {
 	case newest < level:
 		return newProblem(ProblemVersion, "restart it with the build of the other nodes; its data is intact",
 			"%s runs an older build (%s) that supports %s up to %d, but the cluster is at level %d", n.name(), cmp.Or(st.GetBuild(), "version unknown"), fsm.FeatureVersion, newest, level)

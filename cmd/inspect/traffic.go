@@ -118,7 +118,7 @@ func (m *TrafficMonitor) readTopics(ctx context.Context, img *fsm.Image) map[str
 	return sums
 }
 
-// Broker returns the traffic of a broker. It is empty for a broker of an older build.
+// Broker returns the traffic of a broker. It is empty until the broker has reported.
 func (m *TrafficMonitor) Broker(id int32) Traffic {
 	rate := func(counter string) sample.Series { return m.brokers.Series(fmt.Sprint(id, " ", counter)).Rate() }
 	t := Traffic{RecordsIn: rate("records"), BytesIn: rate("in"), BytesOut: rate("out"), ReplicationBytesOut: rate("replication")}

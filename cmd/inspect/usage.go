@@ -5,21 +5,16 @@ import (
 	"fmt"
 
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// Usage returns the free space and the replica sizes that the brokers have reported to the active controller. It is
-// empty if that controller runs an older build.
+// Usage returns the free space and the replica sizes that the brokers have reported to the active controller.
 func (c *Cluster) Usage(ctx context.Context) (controller.UsageSnapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	usage := controller.UsageSnapshot{}
 	for first := int32(0); ; {
 		page, err := c.quorum.DescribeUsage(ctx, &controllerv1.DescribeUsageRequest{FirstBrokerId: first})
-		if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION {
-			return controller.UsageSnapshot{}, nil
-		}
 		if err == nil {
 			err = usage.AddPage(page)
 		}

@@ -58,9 +58,6 @@ func (v *View) follow(ctx context.Context) {
 }
 
 func explainRefusal(err error) error {
-	if errors.Is(err, client.ErrOlderNode) {
-		return exit.Failed("upgrade the quorum nodes; `skiff quorum status` shows their builds", "cannot follow the metadata: %v", err)
-	}
 	if _, ok := errors.AsType[*exit.Error](err); ok {
 		return err
 	}

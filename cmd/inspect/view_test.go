@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"google.golang.org/grpc"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
@@ -375,35 +374,13 @@ func TestViewExaminesOnlyWhileACallerAsks(t *testing.T) {
 	})
 }
 
-// olderNode has the status of a real node, and no other method.
-type olderNode struct {
-	quorumv1.UnimplementedQuorumServiceServer
-	status *quorumv1.StatusResponse
-}
-
-func (n olderNode) Status(context.Context, *quorumv1.StatusRequest) (*quorumv1.StatusResponse, error) {
-	return n.status, nil
-}
-
 func TestViewSaysWhyItHasNoMetadata(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		q := quorumtest.Start(t, 1, nil)
 		q.Init()
 		awaitController(q)
-		conn := q.Conn("tool", q.Nodes[0].Addr)
-		defer conn.Close()
-		status, err := quorumv1.NewQuorumServiceClient(conn).Status(t.Context(), &quorumv1.StatusRequest{})
-		listener, listenErr := q.Net.Host("old").Listen(9093)
-		if err != nil || listenErr != nil {
-			t.Fatal(err, listenErr)
-		}
-		status.Voters = nil
-		server := grpc.NewServer()
-		quorumv1.RegisterQuorumServiceServer(server, olderNode{status: status})
-		go func() { _ = server.Serve(listener) }() // returns at Stop
-		defer server.Stop()
-		for address, want := range map[string]string{"old:9093": "runs an older build", "absent:9093": "no answer from the quorum at absent:9093", "": "needs the quorum's addresses"} {
+		for address, want := range map[string]string{"absent:9093": "no answer from the quorum at absent:9093", "": "needs the quorum's addresses"} {
 			cfg := configOf(q)
 			cfg.Controllers = strings.Fields(address)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -413,8 +390,5 @@ func TestViewSaysWhyItHasNoMetadata(t *testing.T) {
 			}
 			cancel()
 		}
-		mixed := configOf(q) // the client tries the second address first
-		mixed.Controllers = append(mixed.Controllers, "old:9093")
-		awaitState(t, startView(t, mixed, past.Limits{}), time.Second, ViewLive)
 	})
 }

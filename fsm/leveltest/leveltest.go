@@ -21,13 +21,15 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-//go:embed testdata/*.binpb
+//go:embed testdata
 var saved embed.FS
 
 // schemas returns the schema of each level below fsm.NewestLevel.
-var schemas = sync.OnceValues(func() (map[int32]*protoregistry.Files, error) {
+var schemas = sync.OnceValues(loadSchemas)
+
+func loadSchemas() (map[int32]*protoregistry.Files, error) {
 	byLevel := map[int32]*protoregistry.Files{}
-	for level := fsm.Level1; level < fsm.NewestLevel; level++ {
+	for level := fsm.FirstLevel; level < fsm.NewestLevel; level++ {
 		var set descriptorpb.FileDescriptorSet
 		data, err := saved.ReadFile(fmt.Sprintf("testdata/level%d.binpb", level))
 		if err == nil {
@@ -41,7 +43,7 @@ var schemas = sync.OnceValues(func() (map[int32]*protoregistry.Files, error) {
 		}
 	}
 	return byLevel, nil
-})
+}
 
 // Check returns an error if a build of the given level would find an unknown field or enum value in m, at any depth.
 func Check(m proto.Message, level int32) error {

@@ -16,6 +16,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
+func TestMain(m *testing.M) {
+	defer MakeUpNextLevel()()
+	m.Run()
+}
+
 // scope is a file or a message.
 type scope interface {
 	Messages() protoreflect.MessageDescriptors
@@ -67,7 +72,7 @@ func TestEveryAdditionHasALevel(t *testing.T) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("metadata.v1", func(file protoreflect.FileDescriptor) bool {
 		files++
 		for _, name := range wrongLevels(t, file) {
-			t.Errorf("%s has a wrong level or none; correct addedAtLevel in fsm/level.go", name)
+			t.Errorf("%s has a wrong level or none; correct AddedAtLevel in fsm/level.go", name)
 		}
 		return true
 	})
@@ -135,7 +140,7 @@ func sampleValues(f protoreflect.FieldDescriptor) (list []protoreflect.Value) {
 // disagreements lists the sample envelopes that only one of the gate and a saved schema accepts.
 func disagreements(file protoreflect.FileDescriptor) (list []string) {
 	for _, m := range samples(file.Messages().ByName("Envelope")) {
-		for level := fsm.Level1; level < fsm.NewestLevel; level++ {
+		for level := fsm.FirstLevel; level < fsm.NewestLevel; level++ {
 			if gate, reader := fsm.CheckLevel(m.Interface(), level), Check(m.Interface(), level); (gate == nil) != (reader == nil) {
 				list = append(list, fmt.Sprintf("%v at level %d: gate: %v, reader: %v", m, level, gate, reader))
 				break

@@ -32,13 +32,13 @@ func TestUnknownFieldIsFoundInEveryFrameOfASnapshot(t *testing.T) {
 	}
 	whole := encode()
 	for n := range len(whole) + 1 {
-		if err := CheckSnapshot(whole[:n], fsm.Level1); (err == nil) != (n == len(whole)) {
+		if err := CheckSnapshot(whole[:n], fsm.FirstLevel); (err == nil) != (n == len(whole)) {
 			t.Errorf("%d of %d bytes: got %v", n, len(whole), err)
 		}
 	}
 	for _, m := range []proto.Message{header, listener, count} {
 		m.ProtoReflect().SetUnknown(append(protowire.AppendTag(nil, 99, protowire.VarintType), 1))
-		if err := CheckSnapshot(encode(), fsm.Level1); err == nil || !strings.Contains(err.Error(), "unknown field") {
+		if err := CheckSnapshot(encode(), fsm.FirstLevel); err == nil || !strings.Contains(err.Error(), "unknown field") {
 			t.Errorf("a new field in %T: got %v", m, err)
 		}
 		proto.Reset(m)

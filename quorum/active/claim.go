@@ -101,10 +101,6 @@ func encodeAtLevel(env *metadatav1.Envelope, level int32) ([]byte, error) {
 // claimEnvelope builds the entry of a claim. It has no offsets and no epoch, because the node cannot know where in the
 // log, or in which term, Raft will append it.
 func (c *Core) claimEnvelope(now time.Time, img *fsm.Image, nonce fsm.UUID) *metadatav1.Envelope {
-	var digest fsm.DigestVersion
-	if img.ClaimOffset() < 0 {
-		digest = fsm.NewestDigest // only the first claim of a lineage selects it (ADR 0040)
-	}
 	return &metadatav1.Envelope{
 		Format:    fsm.EnvelopeFormat,
 		ClusterId: img.ClusterID(),
@@ -120,7 +116,6 @@ func (c *Core) claimEnvelope(now time.Time, img *fsm.Image, nonce fsm.UUID) *met
 					DirectoryId:   c.cfg.DirectoryID.Bytes(),
 					IncarnationId: c.cfg.IncarnationID.Bytes(),
 					Nonce:         nonce.Bytes(),
-					DigestVersion: int32(digest),
 				},
 			}}},
 		}},

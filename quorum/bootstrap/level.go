@@ -16,13 +16,13 @@ func (f *flow) setLevel(plan *quorumv1.Plan) error {
 	if f.restore != nil {
 		required = f.restore.Image.Level()
 	}
-	if required < 0 || required > fsm.NewestLevel {
-		return exit.Refused("choose a supported level", "this build supports %s from 1 to %d, not %d", fsm.FeatureVersion, fsm.NewestLevel, required)
+	if fsm.CheckReadable(required) != nil {
+		return exit.Refused("choose a supported level", "this build supports %s from %d to %d, not %d", fsm.FeatureVersion, fsm.FirstLevel, fsm.NewestLevel, required)
 	}
 	level := cmp.Or(required, fsm.NewestLevel)
 	for _, v := range f.voters {
-		newest := max(fsm.Level1, f.status[v.NodeID].GetNewestLevel())
-		if least := max(fsm.Level2, required); newest < least {
+		newest := f.status[v.NodeID].GetNewestLevel()
+		if least := max(fsm.FirstLevel, required); newest < least {
 			return exit.Refused("upgrade that node first", "node %d at %s runs an older build: it supports %s up to %d, not %d",
 				v.NodeID, v.Address, fsm.FeatureVersion, newest, least)
 		}
@@ -31,13 +31,11 @@ func (f *flow) setLevel(plan *quorumv1.Plan) error {
 			f.result.Warnings = append(f.result.Warnings, fmt.Sprintf("node %d runs an older build, so the cluster starts at %s %d", v.NodeID, fsm.FeatureVersion, level))
 		}
 	}
-	if level > fsm.Level1 { // level 1 is implicit
-		plan.Level = level
-	}
+	plan.Level = level
 	return nil
 }
 
 // hasWantedLevel reports whether a plan has the level that was requested, if one was.
 func (f *flow) hasWantedLevel(plan *quorumv1.Plan) bool {
-	return f.opts.Level == 0 || f.opts.Level == max(fsm.Level1, plan.GetLevel())
+	return f.opts.Level == 0 || f.opts.Level == plan.GetLevel()
 }

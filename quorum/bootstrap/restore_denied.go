@@ -14,7 +14,7 @@ func (f *flow) refuseDeniedVoters() error {
 	for _, v := range f.voters {
 		certificate, err := x509.ParseCertificate(f.status[v.NodeID].GetTls().GetCertificate())
 		if err != nil || f.opts.TLS == nil {
-			continue // a node without TLS, or an older build
+			continue // a node without TLS
 		}
 		holder, err := f.opts.TLS.Holder(certificate)
 		if name, denied := list.Covers(holder); err == nil && denied {

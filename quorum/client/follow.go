@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -45,7 +43,6 @@ type FollowConfig struct {
 	// StopOnDenial makes Follow return a denial. A broker retries instead, because an operator may grant the right.
 	StopOnDenial bool
 	// Public asks for the metadata without its secrets, for [fsm.FoldPublic]. That needs only Describe on the cluster.
-	// Follow then returns ErrOlderNode if a node has an older build, and the others fail too.
 	Public bool
 }
 
@@ -136,9 +133,6 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 		if len(f.retryAfter) < maxAddresses {
 			f.retryAfter[addr] = time.Now().Add(sourceRetryDelay)
 		}
-	}
-	if f.cfg.Public && status.Code(err) == codes.Unimplemented && f.allFailedRecently() {
-		return healthError(addr, err)
 	}
 	var e *Error
 	if !errors.As(err, &e) {

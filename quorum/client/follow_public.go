@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,10 +21,6 @@ func openFollow(ctx context.Context, service controllerv1.MetadataServiceClient,
 	}
 	stream, err := service.FollowPublic(ctx, &controllerv1.FollowPublicRequest{Position: req})
 	return publicStream{stream}, err
-}
-
-func (f *followState) allFailedRecently() bool {
-	return !slices.ContainsFunc(f.client.addresses(), func(addr string) bool { return !f.failedRecently(addr) })
 }
 
 // publicStream unwraps the messages of FollowPublic.

@@ -7,18 +7,12 @@ import (
 	"io"
 	"sync"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 // HealthBytesMax limits the size of a health report (I20). The reports of 1,000 brokers then fit into one response.
 const HealthBytesMax = 16 << 10
-
-// ErrOlderNode is returned when a node of an older build lacks the method.
-var ErrOlderNode = errors.New("the quorum node runs an older build")
 
 // ReportHealth sends a broker's report to every known quorum node. It only logs errors, because the caller repeats it.
 func (c *Client) ReportHealth(ctx context.Context, req *quorumv1.ReportHealthRequest) {
@@ -106,9 +100,6 @@ func (r *pieceReader) Read(p []byte) (int, error) {
 func healthError(addr string, err error) error {
 	if e := refusalOf(err); e != nil {
 		return e
-	}
-	if status.Code(err) == codes.Unimplemented {
-		err = ErrOlderNode
 	}
 	return fmt.Errorf("request to %s: %w", addr, err)
 }

@@ -6,13 +6,12 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// ReportUsage sends a broker's free space and replica sizes. An older controller refuses it with UNSUPPORTED_VERSION.
+// ReportUsage sends a broker's free space and replica sizes.
 func (c *Client) ReportUsage(ctx context.Context, req *controllerv1.ReportUsageRequest) (*controllerv1.ReportUsageResponse, error) {
-	return invoke(ctx, c, sinceLevel3(services.ReportUsage), req, idempotent)
+	return invoke(ctx, c, services.ReportUsage, req, idempotent)
 }
 
-// DescribeUsage returns one page of what the brokers have reported. An older controller refuses it with
-// UNSUPPORTED_VERSION.
+// DescribeUsage returns one page of what the brokers have reported.
 func (c *Client) DescribeUsage(ctx context.Context, req *controllerv1.DescribeUsageRequest) (*controllerv1.DescribeUsageResponse, error) {
-	return invoke(ctx, c, sinceLevel3(services.DescribeUsage), req, idempotent)
+	return invoke(ctx, c, services.DescribeUsage, req, idempotent)
 }

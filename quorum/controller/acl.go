@@ -82,10 +82,6 @@ func checkACL(img *fsm.Image, entry *metadatav1.AccessControlEntry) (fsm.ACL, *c
 	if _, ok := authorizer.ParseHost(a.Host); !ok {
 		return a, itemError(invalidACL, "invalid host %.60q; expected an IP address, a range such as 10.0.0.0/8, or *", a.Host)
 	}
-	// An older build would store a Deny for a range, and not enforce it.
-	if refused := requireLevel(img, fsm.Level3, "an ACL for a range of addresses"); refused != nil && strings.Contains(a.Host, "/") {
-		return a, itemError(refused.Code, "%s", refused.Message)
-	}
 	return a, nil
 }
 

@@ -64,7 +64,7 @@ func CheckBalance(img *fsm.Image, env *Env) Decision[*BalanceInput] {
 	s := env.survey(img)
 	var d Decision[*BalanceInput]
 	var unregistered []int32
-	if img.Confirmed() && img.Level() >= fsm.Level3 {
+	if img.Confirmed() {
 		d.Batches, unregistered = env.finishRemovals(s)
 		d.Batches = append(d.Batches, env.markDead(s)...)
 	}

@@ -241,7 +241,7 @@ func (e *Env) markOperatorMoves(img *fsm.Image, changes []*metadatav1.Record) []
 }
 
 func mayMarkMoves(img *fsm.Image, n int) bool {
-	return img.Level() >= fsm.Level3 && img.NumMarks()+n <= maxMovedMarks
+	return img.NumMarks()+n <= maxMovedMarks
 }
 
 func allOf(ids []int32, is func(int32) bool) bool {

@@ -104,9 +104,6 @@ func (s *survey) whyHalted(down, withoutUsage []int32) string {
 	if !s.img.Confirmed() {
 		return "the restore is not confirmed; check `skiff quorum awaiting`, then run `skiff quorum confirm`"
 	}
-	if refused := requireLevel(s.img, fsm.Level3, "automatic balancing"); refused != nil {
-		return refused.Message
-	}
 	if len(withoutUsage) > 0 {
 		return brokersAre(withoutUsage) + " yet to report disk usage"
 	}

@@ -16,9 +16,6 @@ func (c *configuring) groupResource(id string) (fsm.ConfigResource, *controllerv
 		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
 			"the group id has %d bytes; expected 1 to %d", len(id), fsm.MaxNameBytes)
 	}
-	if refused := requireLevel(c.img, fsm.Level3, "a group config"); refused != nil {
-		return fsm.ConfigResource{}, itemError(refused.Code, "%s", refused.Message)
-	}
 	return fsm.GroupResource(id), nil
 }
 

@@ -34,16 +34,9 @@ func (w *world) setGroups(value *string, ids ...string) (refusals string) {
 	return refusals
 }
 
-func worldAtLevel3(t *testing.T) *world {
-	w := newWorld(t)
-	up := &controllerv1.FeatureUpdate{Name: FeatureName, Level: fsm.Level3, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE}
-	commit(w, UpdateFeatures(w.img, w.env, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{up}}), nil)
-	return w
-}
-
 func TestTheGroupsWithConfigsAreLimited(t *testing.T) {
 	t.Parallel()
-	w, value := worldAtLevel3(t), proto.String("6000")
+	w, value := newWorld(t), proto.String("6000")
 	var ids []string
 	for i := range configuredGroupsMax - 1 {
 		ids = append(ids, strconv.Itoa(i))
@@ -62,7 +55,7 @@ func TestTheGroupsWithConfigsAreLimited(t *testing.T) {
 }
 
 func TestAHeartbeatMustFitIntoTheSession(t *testing.T) {
-	w := worldAtLevel3(t)
+	w := newWorld(t)
 	w.env.Defaults.Topics = topicconfig.Static{"group.consumer.max.heartbeat.interval.ms": "50000"}
 	if got := w.setGroups(proto.String("45000"), "g"); !strings.Contains(got, "must be above consumer.heartbeat.interval.ms") {
 		t.Errorf("got %q", got)
@@ -73,7 +66,7 @@ func TestAHeartbeatMustFitIntoTheSession(t *testing.T) {
 }
 
 func TestGroupConfigsSurviveASnapshot(t *testing.T) {
-	w := worldAtLevel3(t)
+	w := newWorld(t)
 	w.setGroups(proto.String("6000"), "b/\n", "a")
 	var file bytes.Buffer
 	if err := fsm.WriteSnapshot(w.img, &file); err != nil {

@@ -47,9 +47,6 @@ func DenyCertificate(img *fsm.Image, env *Env, req *controllerv1.DenyCertificate
 
 // denialRecord returns the record of a denial that begins now.
 func (e *Env) denialRecord(img *fsm.Image, d fsm.Denial) (*metadatav1.Record, *Refusal) {
-	if refused := requireLevel(img, fsm.Level3, "denying a certificate"); refused != nil {
-		return nil, refused
-	}
 	if _, replaces := img.Denial(d.Name); !replaces {
 		if refused := refuseFull("denied certificates", img.NumDenials()+1, fsm.MaxDenials); refused != nil {
 			return nil, refused

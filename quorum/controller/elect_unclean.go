@@ -25,7 +25,7 @@ import (
 // does not wait long for the others (ADR 0147).
 
 // logReportTimeout is how long an unclean election waits for a live replica to report its log. A broker reports within
-// about a second; the timeout is for brokers of older versions, which report only when they start.
+// about a second, unless its disk or its network is slow.
 const logReportTimeout = 5 * time.Second
 
 // lateBrokerWait is how long unclean recovery waits for out-of-sync replicas on brokers that are down. Such a replica

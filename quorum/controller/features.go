@@ -10,15 +10,6 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// requireLevel refuses a change that needs a higher level of [FeatureName]. what is the subject of the message, for
-// example "changing voters".
-func requireLevel(img *fsm.Image, level int32, what string) *Refusal {
-	if img.Level() >= level {
-		return nil
-	}
-	return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION, "%v", &fsm.LevelError{What: what, Needs: level, Level: img.Level()})
-}
-
 // UpdateFeatures implements Kafka's UpdateFeatures version 2 (KIP-584): either all updates apply or none does.
 //
 // This build, every voter and every registered broker must support the new level, because they all fold the same
@@ -32,7 +23,7 @@ func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRe
 	seen := map[string]bool{}
 	var failed *controllerv1.Error
 	for _, update := range req.GetUpdates() {
-		err := env.checkUpdate(img, update, req.GetWithout())
+		err := env.checkUpdate(img, update)
 		if err == nil && seen[update.GetName()] {
 			err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "feature %.60s is updated twice", update.GetName())
 		}
@@ -64,7 +55,7 @@ func updateReason(req *controllerv1.UpdateFeaturesRequest) *metadatav1.Reason {
 	return reason("features_updated", "%d features were updated", len(req.GetUpdates()))
 }
 
-func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate, without []int32) *controllerv1.Error {
+func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION
 	name, level := update.GetName(), update.GetLevel()
 	now := img.FinalizedLevel(name)
@@ -72,12 +63,9 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate, wi
 		if level == now {
 			return nil
 		}
-		return itemError(invalid, "%s is at level %d and cannot be set to %d, because its level follows from %s", name, now, level, FeatureName)
+		return itemError(invalid, "%s is always at level %d, and cannot be set to %d", name, now, level)
 	}
-	if why := unsupportedByBuild(name, level); why != "" {
-		return itemError(invalid, "%s", why)
-	}
-	if why := e.obstacles(img, name, level, without); why != "" {
+	if why := cmp.Or(unsupportedByBuild(name, level), e.obstacles(img, name, level)); why != "" {
 		return itemError(invalid, "%s", why)
 	}
 	switch update.GetType() {
@@ -105,20 +93,20 @@ func unsupportedByBuild(name string, level int32) string {
 		return fmt.Sprintf("feature %.60q is not known to this controller", name)
 	}
 	if f := fsm.Supported()[i]; level < f.Min || level > f.Max {
-		return fmt.Sprintf("this controller supports %s from %d to %d, not %d", name, f.Min, f.Max, level)
+		return fmt.Sprintf("this controller supports %s from %d to %d, not %d; `skiff quorum status` shows the build of each node", name, f.Min, f.Max, level)
 	}
 	return ""
 }
 
 // supports reports whether a registration's feature ranges include the level. A missing feature is supported at level 0
-// (off) only, except [FeatureName], which defaults to 1.
+// (off) only, except [FeatureName], which defaults to its first level.
 func supports(features []fsm.Feature, name string, level int32) bool {
 	for _, f := range features {
 		if f.Name == name {
 			return f.Min <= level && level <= f.Max
 		}
 	}
-	return level == 0 || (name == FeatureName && level == fsm.Level1)
+	return level == 0 || (name == FeatureName && level == fsm.FirstLevel)
 }
 
 // checkDowngrade never lowers [FeatureName], because logs and snapshots may already have records of the higher level.

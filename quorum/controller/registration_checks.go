@@ -224,7 +224,7 @@ func (e *Env) checkEndpoints(img *fsm.Image, req *controllerv1.RegisterRequest) 
 const FeatureName = fsm.FeatureVersion
 
 // checkFeatures refuses a broker that does not support the cluster's level of every feature, because it could not fold
-// the metadata. A broker that lists no features supports only level 1 of [FeatureName].
+// the metadata. A broker that lists no features supports only the first level of [FeatureName].
 func checkFeatures(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 	id := req.GetBrokerId()
 	features, err := fsm.FeaturesFromProto(req.GetFeatures())

@@ -58,7 +58,7 @@ func checkRemoval(img *fsm.Image, req *controllerv1.RemoveBrokersRequest) *Refus
 	if n := len(req.GetBrokerIds()); n == 0 || n > MaxBrokersPerRemoval {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the request names %d brokers; expected 1 to %d", n, MaxBrokersPerRemoval)
 	}
-	return requireLevel(img, fsm.Level3, "removing a broker")
+	return nil
 }
 
 // checkRestored refuses to remove brokers while a restore may still need their strays. Operators and the Helm chart

@@ -34,7 +34,7 @@ var millionShapes = []struct{ topics, partitions int }{{10_000, 100}, {1_000, 1_
 // claim opens a claim with the current digest version, as the active controller does.
 func (w *world) claim() {
 	claimed := &metadatav1.ControllerClaimed{
-		NodeId: 101, DirectoryId: fsm.UUID{1}.Bytes(), IncarnationId: fsm.UUID{2}.Bytes(), Nonce: fsm.UUID{3}.Bytes(), DigestVersion: int32(fsm.NewestDigest),
+		NodeId: 101, DirectoryId: fsm.UUID{1}.Bytes(), IncarnationId: fsm.UUID{2}.Bytes(), Nonce: fsm.UUID{3}.Bytes(),
 	}
 	res := fsm.Apply(w.img, fsm.Entry{ControllerEpoch: 1, Envelope: &metadatav1.Envelope{
 		Format: fsm.EnvelopeFormat, ClusterId: w.img.ClusterID(), Lineage: w.img.Lineage().ID.Proto(),

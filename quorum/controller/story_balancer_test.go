@@ -31,15 +31,9 @@ func planned[Req, Resp any](decide func(*BalancePlan, *fsm.Image, *Env, Req) Dec
 	}
 }
 
-// cmdCluster starts brokers at the newest level, and creates the topics of its input. It prints nothing.
+// cmdCluster starts brokers, and creates the topics of its input. It prints nothing.
 func (w *world) cmdCluster(d *datadriven.TestData) string {
 	w.cmdBrokers(d)
-	level := &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: FeatureName, Level: fsm.NewestLevel}}}
-	img, _, err := fsm.FoldBatches(w.img, w.env.batches(w.img, nil, []*metadatav1.Record{level}), w.img.ControllerEpoch())
-	if err != nil {
-		w.t.Fatalf("%v", err)
-	}
-	w.img = img
 	w.cmdCreate(&datadriven.TestData{Input: d.Input})
 	return w.cmdDisks(&datadriven.TestData{})
 }

@@ -125,7 +125,7 @@ func (w *world) spoilEndpoints(o options, req *controllerv1.RegisterRequest) {
 		req.Features = nil
 	}
 	if o.has("old-features") {
-		req.Features = []*metadatav1.Feature{{Name: FeatureName, MinLevel: 1, MaxLevel: 1}}
+		req.Features = []*metadatav1.Feature{{Name: FeatureName, MinLevel: fsm.FirstLevel, MaxLevel: fsm.FirstLevel}}
 	}
 	if o.has("feature") { // feature=name,min,max
 		f := o.list("feature")
@@ -313,5 +313,5 @@ func (w *world) cmdRegisterController(d *datadriven.TestData) string {
 // supported returns the features of a registration. It does not use fsm.Supported, because ids and placements depend on
 // the image's digest, and each new level would change every story.
 func (w *world) supported() []*metadatav1.Feature {
-	return fsm.FeaturesProto([]fsm.Feature{{Name: FeatureName, Min: fsm.Level1, Max: w.img.Level()}})
+	return fsm.FeaturesProto([]fsm.Feature{{Name: FeatureName, Min: fsm.FirstLevel, Max: w.img.Level()}})
 }

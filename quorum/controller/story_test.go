@@ -29,6 +29,9 @@ func TestStories(t *testing.T) {
 	}
 	for _, path := range paths {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".txt"), func(t *testing.T) {
+			if path == "testdata/level.txt" {
+				t.Cleanup(leveltest.MakeUpNextLevel())
+			}
 			w := newWorld(t)
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				w.t = t

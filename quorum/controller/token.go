@@ -103,7 +103,7 @@ func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDel
 		TokenId: id.String(), Owner: owner, Requester: requester, Renewers: req.GetRenewers(),
 		IssueTimeMs: now, ExpiryTimeMs: now + min(lifetime, env.Defaults.Tokens.expiryMs()), MaxTimeMs: now + lifetime,
 	}
-	stored, err := withCredentials(img, env.Defaults.Tokens.SecretKey, t)
+	stored, err := withCredentials(env.Defaults.Tokens.SecretKey, t)
 	if err != nil {
 		return refuse[*controllerv1.CreateDelegationTokenResponse](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "%v", err)
 	}

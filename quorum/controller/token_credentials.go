@@ -11,15 +11,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// withCredentials returns a copy of a new token with the SCRAM credentials that brokers check it against. Below level 2
-// it returns the token unchanged, and that token can never log in.
+// withCredentials returns a copy of a new token with the SCRAM credentials that brokers check it against.
 //
 // The password is the token's HMAC in base64 (KIP-48). It is too long to guess, so the token id suffices as the salt.
 // One iteration would suffice too, but clients reject fewer than 4,096, which take about 3 ms.
-func withCredentials(img *fsm.Image, secret fsm.Secret, t *metadatav1.DelegationToken) (*metadatav1.DelegationToken, error) {
-	if img.Level() < fsm.Level2 {
-		return t, nil
-	}
+func withCredentials(secret fsm.Secret, t *metadatav1.DelegationToken) (*metadatav1.DelegationToken, error) {
 	t = proto.CloneOf(t)
 	password, salt := base64.StdEncoding.EncodeToString(TokenHMAC(secret, t.GetTokenId())), []byte(t.GetTokenId())
 	for _, m := range []fsm.ScramMechanism{fsm.ScramSHA256, fsm.ScramSHA512} {

@@ -13,6 +13,9 @@ import (
 func tokenWorld(t *testing.T, records ...*metadatav1.Record) *world {
 	w := newWorld(t)
 	w.env.Defaults.Tokens = TokenDefaults{SecretKey: "k"}
+	if len(records) == 0 {
+		return w
+	}
 	var err error
 	if w.img, _, err = fsm.FoldBatches(w.img, []*metadatav1.Batch{{TimeMs: w.env.Now.UnixMilli(), Records: records}}, 1); err != nil {
 		t.Fatal(err)
@@ -21,23 +24,21 @@ func tokenWorld(t *testing.T, records ...*metadatav1.Record) *world {
 }
 
 func TestTokenCredentialsAreStoredAndNeverShown(t *testing.T) {
-	for level, want := range map[int32]int{1: 0, 2: 2} {
-		w := tokenWorld(t, &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureVersion, Level: level}}})
-		created := CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{})
-		commit(w, created, nil)
-		id := created.Reply.GetToken().GetTokenId()
-		commit(w, RenewDelegationToken(w.img, w.env, &controllerv1.RenewDelegationTokenRequest{TokenId: id, RenewPeriodMs: 5}), nil)
-		token, _ := w.img.Token(id)
-		if len(token.Credentials) != want {
-			t.Errorf("level %d: %d credentials, want %d", level, len(token.Credentials), want)
-		}
-		shown := fmt.Sprint(
-			created.Reply, fsm.Redacted(tokenRecord(token.Record())), ListDelegationTokens(w.img, w.env, &controllerv1.ListDelegationTokensRequest{}).Reply,
-			WithDryRun(CreateDelegationToken)(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{ValidateOnly: true}).Reply,
-		)
-		if strings.Contains(shown, "server_key") {
-			t.Errorf("keys are visible in %s", shown)
-		}
+	w := tokenWorld(t)
+	created := CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{})
+	commit(w, created, nil)
+	id := created.Reply.GetToken().GetTokenId()
+	commit(w, RenewDelegationToken(w.img, w.env, &controllerv1.RenewDelegationTokenRequest{TokenId: id, RenewPeriodMs: 5}), nil)
+	token, _ := w.img.Token(id)
+	if len(token.Credentials) != 2 {
+		t.Errorf("%d credentials, want 2", len(token.Credentials))
+	}
+	shown := fmt.Sprint(
+		created.Reply, fsm.Redacted(tokenRecord(token.Record())), ListDelegationTokens(w.img, w.env, &controllerv1.ListDelegationTokensRequest{}).Reply,
+		WithDryRun(CreateDelegationToken)(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{ValidateOnly: true}).Reply,
+	)
+	if strings.Contains(shown, "server_key") {
+		t.Errorf("keys are visible in %s", shown)
 	}
 }
 

@@ -70,8 +70,7 @@ func (r *UsageReports) of(img *fsm.Image, broker int32) *usageReport {
 	return report
 }
 
-// Missing returns the unfenced brokers without a complete report. They are starting, have not yet noticed a failover,
-// or run an older build.
+// Missing returns the unfenced brokers without a complete report. They are starting, or have not yet noticed a failover.
 func (r *UsageReports) Missing(img *fsm.Image) []int32 {
 	var missing []int32
 	for b := range img.Brokers() {

@@ -71,9 +71,6 @@ func (req VoterChange) differs(img *fsm.Image, s membership.State) bool {
 }
 
 func (req VoterChange) check(img *fsm.Image, s membership.State) *Refusal {
-	if refused := requireLevel(img, fsm.Level2, "changing the voters"); refused != nil {
-		return refused
-	}
 	if err := req.Target.Check(); err != nil {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v", err)
 	}

@@ -155,7 +155,7 @@ func TestPartitionThatNeverWasHasNoEvents(t *testing.T) {
 	e := w.entry(records(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "orders", TopicId: id}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-			TopicId: id, Replicas: []int32{1}, Isr: []int32{1}, Leader: -1, Directories: [][]byte{make([]byte, 16)},
+			TopicId: id, Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1, Directories: [][]byte{make([]byte, 16)},
 		}}},
 	))
 	for partition, want := range map[int32]int{-1: 2, 0: 2, 1: 0} {

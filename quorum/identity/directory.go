@@ -127,9 +127,6 @@ func (d *Directory) check() error {
 		return exit.Refused("mount the volume that belongs to this cluster, or correct cluster.id",
 			"%s belongs to cluster %s, but cluster.id is %s", path, have, want)
 	}
-	if d.meta.StoreKind != raftstore.Kind {
-		return raftstore.RefuseKind(path, d.meta.StoreKind)
-	}
 	if have := d.meta.Store.Format; have > raftstore.Format {
 		return exit.Refused("run the newer Skiff version that wrote this directory", "%s requires raft store format %d; this version supports up to %d", path, have, raftstore.Format)
 	}

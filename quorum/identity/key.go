@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// The key file holds an Ed25519 seed. It is separate from the meta file, because older builds refuse unknown fields.
+// The key file holds an Ed25519 seed.
 const (
 	keyFile   = "directory-key"
 	keyMagic  = "SKQK"
@@ -84,5 +84,5 @@ func loadKey(dir string, directory fsm.UUID) (*Key, error) {
 	return key, nil
 }
 
-// Key returns the directory's key. It is nil if an older build created the directory, or if the file is damaged.
+// Key returns the directory's key. It is nil if the file is missing or damaged.
 func (d *Directory) Key() *Key { return d.key }

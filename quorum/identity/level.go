@@ -9,7 +9,7 @@ import (
 
 // Level returns the least level of skiff.version that a build must support to open the directory.
 func (d *Directory) Level() int32 {
-	level := max(fsm.Level1, d.meta.Level)
+	level := max(fsm.FirstLevel, d.meta.Level)
 	if p := d.committed(); p != nil {
 		level = max(level, p.Level)
 	}
@@ -29,14 +29,6 @@ func (d *Directory) RaiseLevel(level int32) error {
 	}
 	d.meta = next
 	return nil
-}
-
-// format returns the oldest file version that can hold m.
-func (m *meta) format() uint32 {
-	if m.Level > fsm.Level1 {
-		return formatLevel2
-	}
-	return m.Plan.format()
 }
 
 // refuseNewerLevel fails if a meta or plan file names a level that this build does not support. It ignores all other

@@ -26,3 +26,15 @@ func TestDirectoryOfANewerLevelIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestDirectoryOfADevelopmentBuildIsRefused(t *testing.T) {
+	for version := uint32(1); version < metaFormat; version++ {
+		dir := t.TempDir()
+		if err := disk.WriteSealed(filepath.Join(dir, MetaFile), metaMagic, version, []byte(`{"store_kind": "bolt"}`)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(testConfig(dir)); !errors.Is(err, fsm.ErrDevelopmentBuild) {
+			t.Errorf("version %d: got %v", version, err)
+		}
+	}
+}

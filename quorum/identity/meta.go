@@ -21,12 +21,8 @@ const (
 	MetaFile   = "meta"
 	HistoryDir = "history"
 	planFile   = "plan"
-	// Versions of both files. A file is written in the oldest version that can hold it, so that older releases can
-	// read it. formatSnapshot adds the plan's snapshot, and formatLevel2 the fields that came with skiff.version 2.
-	formatSnapshot = 2
-	formatLevel2   = 3
-	// metaFormat is the newest supported version.
-	metaFormat = formatLevel2
+	// metaFormat is the version of both files. Development builds wrote the lower ones.
+	metaFormat = 4
 	// fileBytesMax limits both files. See planBytesMax.
 	fileBytesMax = 256 << 10
 )
@@ -52,7 +48,6 @@ type meta struct {
 
 	// The JSON forms of Directory and Store.
 	DirectoryText string `json:"directory_id"`
-	StoreKind     string `json:"store_kind,omitempty"`
 	StoreText     string `json:"store_id,omitempty"`
 	StoreFormat   byte   `json:"store_format,omitempty"`
 }
@@ -120,9 +115,9 @@ func (m *meta) parse() (err error) {
 func (m *meta) save(dir string) error {
 	m.DirectoryText = m.Directory.String()
 	if m.formatted() {
-		m.StoreKind, m.StoreText, m.StoreFormat = raftstore.Kind, m.Store.UUID.String(), m.Store.Format
+		m.StoreText, m.StoreFormat = m.Store.UUID.String(), m.Store.Format
 	}
-	return writeJSON(filepath.Join(dir, MetaFile), metaMagic, m.format(), m)
+	return writeJSON(filepath.Join(dir, MetaFile), metaMagic, metaFormat, m)
 }
 
 // loadPlan reads the plan file. It returns nil if the file does not exist.
@@ -142,11 +137,7 @@ func loadPlan(dir string) (*prepared, error) {
 }
 
 func (p *prepared) save(dir string) error {
-	version := p.Plan.format()
-	if p.Replaces != "" {
-		version = max(version, formatLevel2)
-	}
-	return writeJSON(filepath.Join(dir, planFile), planMagic, version, p)
+	return writeJSON(filepath.Join(dir, planFile), planMagic, metaFormat, p)
 }
 
 func readJSON(path, magic string, into any) error {
@@ -157,6 +148,9 @@ func readJSON(path, magic string, into any) error {
 	}
 	if err != nil {
 		return exit.Refused(fix, "%w", err)
+	}
+	if version < metaFormat && (magic == metaMagic || magic == planMagic) {
+		return exit.Refused(fsm.DevelopmentBuildFix, "%s %w; nothing was touched", path, fsm.ErrDevelopmentBuild)
 	}
 	if err := refuseNewerLevel(path, payload); err != nil {
 		return err
@@ -170,18 +164,6 @@ func readJSON(path, magic string, into any) error {
 		return exit.Refused(fix, "%s: %w", path, err)
 	}
 	return nil
-}
-
-// format returns the oldest file version that can hold p, which may be nil.
-func (p *Plan) format() uint32 {
-	switch {
-	case p == nil:
-	case p.Level != 0, p.Join != nil, p.Snapshot != nil && p.Snapshot.EndsRunning:
-		return formatLevel2
-	case p.Snapshot != nil:
-		return formatSnapshot
-	}
-	return 1
 }
 
 func writeJSON(path, magic string, version uint32, from any) error {

@@ -25,7 +25,7 @@ type Plan struct {
 	ClusterID string  `json:"cluster_id"`
 	Lineage   Lineage `json:"lineage"`
 	Voters    []Voter `json:"voters"`
-	// Level is the first image's level of skiff.version. It is 0 for level 1.
+	// Level is the first image's level of skiff.version.
 	Level int32 `json:"level,omitempty"`
 	// Snapshot is the first image of a restore. It is nil for init.
 	Snapshot *Snapshot `json:"snapshot,omitempty"`

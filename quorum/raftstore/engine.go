@@ -18,16 +18,6 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// Kind names the library that stores Raft's log, term and vote: raft-boltdb/v2. The meta file records it.
-const Kind = "bolt"
-
-// RefuseKind returns the error for a store of another kind, which path belongs to. Earlier builds also had "wal".
-func RefuseKind(path, kind string) error {
-	return exit.Refused("unset raft.log.store, start the node with an empty directory, and run `skiff quorum replace` with its id, one node at a time. "+
-		"Or run `skiff snapshot save` with the build that wrote the directory, and `skiff snapshot restore` on empty nodes",
-		"%s belongs to a raft store of kind %s; this version supports only %s", path, kind, Kind)
-}
-
 // boltLockTimeout is how long another process may hold the file's lock before opening fails.
 const boltLockTimeout = 2 * time.Second
 

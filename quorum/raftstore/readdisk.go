@@ -60,9 +60,6 @@ func ReadDisk(dir string) (*DiskState, error) {
 
 // ReadOwnDisk is ReadDisk for a caller that already holds the directory's lock.
 func ReadOwnDisk(dir string) (*DiskState, error) {
-	if err := refuseWAL(dir); err != nil {
-		return nil, err
-	}
 	d, err := readNewestSnapshot(filepath.Join(dir, DirName, "snapshots"))
 	if err != nil {
 		return nil, err

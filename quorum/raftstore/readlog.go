@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -39,15 +38,7 @@ func ReadLog(dir string, from uint64, each func(LogEntry) error) error {
 	if path := filepath.Join(raftDir, boltFileName); exists(path) {
 		return readBoltLog(path, from, decode)
 	}
-	return cmp.Or(refuseWAL(dir), fmt.Errorf("%w in %s: %s does not exist", ErrNoRaftLog, dir, filepath.Join(raftDir, boltFileName)))
-}
-
-// refuseWAL returns an error if the data directory has a store of raft-wal. Its log would otherwise look empty.
-func refuseWAL(dir string) error {
-	if path := filepath.Join(dir, DirName, "wal"); exists(path) {
-		return RefuseKind(path, "wal")
-	}
-	return nil
+	return fmt.Errorf("%w in %s: %s does not exist", ErrNoRaftLog, dir, filepath.Join(raftDir, boltFileName))
 }
 
 func exists(path string) bool {

@@ -22,7 +22,7 @@ func TestSnapshotSizeEstimate(t *testing.T) {
 			batch := &metadatav1.Batch{Records: []*metadatav1.Record{{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: fmt.Sprintf("topic-%d", topic), TopicId: id}}}}}
 			for partition := range int32(10) {
 				batch.Records = append(batch.Records, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-					TopicId: id, PartitionId: partition, Replicas: []int32{1, 2, 3}, Isr: []int32{1}, Leader: -1, Directories: directories,
+					TopicId: id, PartitionId: partition, Replicas: []int32{1, 2, 3}, EligibleLeaderReplicas: []int32{1}, Leader: -1, Directories: directories,
 				}}})
 			}
 			var err error

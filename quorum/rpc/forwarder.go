@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -19,13 +18,12 @@ import (
 // for this second check.
 //
 // A request that names no broker cannot be for another user. The skiff tool sends such requests with the certificate of
-// a container. Below level 3 the rule is weaker, because older brokers send no epoch, and no id with ChangeQuorum.
+// a container.
 func (c *call) checkForwarder(message any) error {
 	request, ok := message.(proto.Message)
 	if !ok {
 		return nil
 	}
-	olderBrokers := c.image == nil || c.image.Level() < fsm.Level3
 	holder := childOf(request.ProtoReflect(), "context")
 	var by *controllerv1.ForwardingBroker
 	if h, ok := holder.Interface().(interface {
@@ -34,14 +32,14 @@ func (c *call) checkForwarder(message any) error {
 		by = h.GetForwardedBy()
 	}
 	if by != nil {
-		if by.GetBrokerId() < 0 || by.BrokerEpoch == nil && !olderBrokers {
+		if by.GetBrokerId() < 0 || by.BrokerEpoch == nil {
 			return fmt.Errorf("%s has no valid id and epoch of the forwarding broker", c.event.Request)
 		}
 		err := c.actsAs(principal.Broker, by.GetBrokerId())
 		c.forwards = err == nil
 		return err
 	}
-	c.forwards = olderBrokers
+	c.forwards = false
 	if c.policy.IsSuperUser(c.peer.Principal) {
 		return nil
 	}
@@ -51,9 +49,6 @@ func (c *call) checkForwarder(message any) error {
 			by.BrokerId, by.MetadataOffset = c.peer.Nodes[own].ID, math.MaxInt64
 			return nil
 		}
-	}
-	if olderBrokers {
-		return nil
 	}
 	return fmt.Errorf("%s does not name the forwarding broker", c.event.Request)
 }

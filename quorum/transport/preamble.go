@@ -205,8 +205,7 @@ func appendAncestors(b []byte, list []fsm.Ancestor) []byte {
 // Flags of an encoded Handshake.
 const (
 	flagClaimed = 1
-	// flagAncestors means that a list of ancestors follows. An empty list is omitted, so that older builds can still
-	// read the message.
+	// flagAncestors means that a list of ancestors follows. An empty list is omitted.
 	flagAncestors = 2
 )
 

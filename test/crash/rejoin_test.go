@@ -43,7 +43,7 @@ func commitJoinPlan(dir string) error {
 	defer d.Close()
 	own, other := d.Self().Directory.String(), fsm.UUID{1}.String()
 	refusal, err := d.Prepare(identity.Plan{
-		ID: own, ClusterID: other, Lineage: identity.Lineage{Number: 1, UUID: other}, Level: fsm.Level2,
+		ID: own, ClusterID: other, Lineage: identity.Lineage{Number: 1, UUID: other}, Level: fsm.FirstLevel,
 		Voters: []identity.Voter{{NodeID: 101, DirectoryID: other, Address: "127.0.0.1:1"}},
 		Join:   &identity.Voter{NodeID: followerID, DirectoryID: own, Address: "127.0.0.1:2"},
 	})

@@ -37,13 +37,13 @@ func TestADirectoryOfKafkaIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 	t.Parallel()
 	const node = " --node-id 1 --controllers 127.0.0.1:1 --set admin.listeners= --set listeners=PLAINTEXT://127.0.0.1:0"
 	for _, command := range []string{
-		"brokerd --data kafka" + node,
-		"brokerd --data new,kafka" + node,
-		"brokerd --data kafka/skiff" + node,
-		"brokerd --data new --set metadata.log.dir=kafka" + node,
-		"quorumd --data kafka" + node,
+		"brokerd --data-dir kafka" + node,
+		"brokerd --data-dir new,kafka" + node,
+		"brokerd --data-dir kafka/skiff" + node,
+		"brokerd --data-dir new --set metadata.log.dir=kafka" + node,
+		"quorumd --data-dir kafka" + node,
 		"quorumd --set log.dirs=new --set metadata.log.dir=kafka" + node,
-		"quorumd --data new --set snapshot.archive.dir=kafka/archive" + node,
+		"quorumd --data-dir new --set snapshot.archive.dir=kafka/archive" + node,
 		"up --port 0 --data kafka",
 	} {
 		dir := t.TempDir()

@@ -45,7 +45,7 @@ func TestLargeQuorumIsRecovered(t *testing.T) {
 func startIdleBroker(t *testing.T, controllers string) {
 	t.Helper()
 	dir := harness.NewDir(t)
-	cmd := exec.Command(harness.Binary(t), "brokerd", "--node-id", "4", "--data", filepath.Join(dir, "data"),
+	cmd := exec.Command(harness.Binary(t), "brokerd", "--node-id", "4", "--data-dir", filepath.Join(dir, "data"),
 		"--listeners", "PLAINTEXT://127.0.0.1:0", "--admin", "127.0.0.1:0")
 	cmd.Env = []string{"SKIFF_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=" + controllers}
 	harness.StartProcess(t, cmd, filepath.Join(dir, "brokerd.log")).AwaitLine(t, "ready for clients")

@@ -74,12 +74,25 @@ func BinaryWithTag(t testing.TB, tag string) string {
 	if run.build == nil {
 		t.Fatal("harness: TestMain does not call harness.Main")
 	}
-	path, err := compile("skiff-"+tag, tag)
+	path, err := compile("./cmd/skiff", "skiff-"+tag, tag)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
+
+// NextBinary returns the path of a skiff binary that also supports a made-up next level of skiff.version.
+func NextBinary(t testing.TB) string {
+	t.Helper()
+	Binary(t) // compiles the shared packages once
+	path, err := nextBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+var nextBinary = sync.OnceValues(func() (string, error) { return compile("./test/nextlevel", "skiff-next") })
 
 // InstalledClients returns the directory of the "java" or "python" client libraries. It is empty unless `make ci` or
 // `make long SUITE=clients` has installed them.
@@ -94,11 +107,11 @@ func build() (string, error) {
 	if path := os.Getenv("SKIFF_BIN"); path != "" {
 		return filepath.Abs(path)
 	}
-	return compile("skiff")
+	return compile("./cmd/skiff", "skiff")
 }
 
-// compile builds skiff into the run's directory. It uses -trimpath, like `make build`, to share the build cache.
-func compile(name string, tags ...string) (string, error) {
+// compile builds a program into the run's directory. It uses -trimpath, like `make build`, to share the build cache.
+func compile(program, name string, tags ...string) (string, error) {
 	if invariants.Enabled {
 		tags = append(tags, "invariants")
 	}
@@ -107,7 +120,7 @@ func compile(name string, tags ...string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(run.dir, name)
-	return path, runIn(root, "go", "build", "-trimpath", "-tags", strings.Join(tags, ","), "-o", path, "./cmd/skiff")
+	return path, runIn(root, "go", "build", "-trimpath", "-tags", strings.Join(tags, ","), "-o", path, program)
 }
 
 func moduleRoot() (string, error) {
@@ -116,4 +129,13 @@ func moduleRoot() (string, error) {
 		return "", fmt.Errorf("find the module: %w", err)
 	}
 	return strings.TrimSpace(string(root)), nil
+}
+
+func runIn(dir, program string, args ...string) error {
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	}
+	return nil
 }

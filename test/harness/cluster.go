@@ -43,8 +43,6 @@ type Options struct {
 	Secure bool
 	// Console starts the console, as `skiff up` does by default. See Cluster.Console.
 	Console bool
-	// Level is the initial level of skiff.version; 0 means the newest.
-	Level int32
 	// Dir of the cluster's data; empty for a new one.
 	Dir string
 	// Binary overrides the skiff binary, for example with one built with a tag.
@@ -140,11 +138,8 @@ func (c *Cluster) arguments(readyFile string) []string {
 	if c.options.Secure {
 		args = append(args, "--secure")
 	}
-	if !c.options.Console && c.options.Binary == "" { // an older binary lacks the flag
+	if !c.options.Console {
 		args = append(args, "--no-console")
-	}
-	if c.options.Level > 0 {
-		args = append(args, "--level", fmt.Sprint(c.options.Level))
 	}
 	if c.options.Namespaces {
 		args = append(args, "--network-namespaces")

@@ -20,7 +20,7 @@ type Quorumd struct {
 func StartQuorumd(t testing.TB, id int32) *Quorumd {
 	t.Helper()
 	dir := NewDir(t)
-	cmd := exec.Command(Binary(t), "quorumd", "--node-id", fmt.Sprint(id), "--data", filepath.Join(dir, "data"),
+	cmd := exec.Command(Binary(t), "quorumd", "--node-id", fmt.Sprint(id), "--data-dir", filepath.Join(dir, "data"),
 		"--listeners", "CONTROLLER://127.0.0.1:0", "--admin", "127.0.0.1:0", "--log-format", "json")
 	return AwaitQuorumd(t, id, StartProcess(t, cmd, filepath.Join(dir, "quorumd.log")))
 }

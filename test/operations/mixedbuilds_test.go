@@ -17,10 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-// mixedCluster is a cluster that the previous build has created. Each of its nodes can run either build.
+// mixedCluster is a cluster that the previous build has created. Each of its nodes can run either build. The
+// previous build is this commit, and the current one has a made-up next level.
 //
 // `skiff up` starts every node from its own path. The test replaces the file at that path, as a package manager does.
 type mixedCluster struct {
@@ -29,9 +31,9 @@ type mixedCluster struct {
 	installed, previous, current string
 }
 
-func startPreviousBuild(t *testing.T, previous string, o harness.Options) *mixedCluster {
+func startPreviousBuild(t *testing.T, next string, o harness.Options) *mixedCluster {
 	t.Helper()
-	c := &mixedCluster{t: t, installed: filepath.Join(t.TempDir(), "skiff"), previous: previous, current: harness.Binary(t)}
+	c := &mixedCluster{t: t, installed: filepath.Join(t.TempDir(), "skiff"), previous: harness.Binary(t), current: next}
 	// A file that this process writes can fail to execute with ETXTBSY if a parallel test forks (golang/go#22315).
 	if out, err := exec.Command("cp", c.previous, c.installed).CombinedOutput(); err != nil {
 		t.Fatalf("copy the binary: %v: %s", err, out)
@@ -119,16 +121,16 @@ func TestDescribeTreeShowsAChangedByte(t *testing.T) {
 }
 
 func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
-	previous := harness.PreviousBinary(t)
+	next := harness.NextBinary(t)
 	t.Parallel()
-	c := startPreviousBuild(t, previous, harness.Options{Controllers: 1, Brokers: 1})
+	c := startPreviousBuild(t, next, harness.Options{Controllers: 1, Brokers: 1})
 	initAgain := func(flags ...string) {
 		c.wipe("b1")
 		c.wipe("c1")
 		c.startWith("c1", c.current)
 		c.retry(append([]string{"quorum", "init", "--new-cluster", "--voters", "101@" + c.Controllers()[0]}, flags...)...)
 	}
-	initAgain("--level", "2")
+	initAgain("--level", fmt.Sprint(fsm.NewestLevel))
 	c.startWith("b1", c.previous)
 	c.AwaitReady("b1")
 	c.AwaitAgreement(patience)
@@ -137,44 +139,14 @@ func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
 	c.mustRefusePrevious("b1")
 }
 
-// A voter that was left out of an upgrade returns with the previous build. It freezes, and the current build repairs it.
-func TestRollingUpgradeWithoutADeadVoter(t *testing.T) {
-	if *upgrades == 1 {
-		t.Skip("waits for a minute; run make long SUITE=upgrades")
-	}
-	previous := harness.PreviousBinary(t)
-	t.Parallel()
-	c := startPreviousBuild(t, previous, harness.Options{NoBrokers: true})
-	c.Restart("c1")
-	c.Restart("c2")
-	c.Kill("c3")
-	harness.Eventually(t, time.Minute+patience, "the level is raised", func() error {
-		_, err := c.Skiff("feature", "upgrade", "skiff.version=3", "--without", "103")
-		return err
-	})
-	c.retry("pki", "deny", deniedName) // writes a record of level 3
-	c.startWith("c3", c.previous)
-	harness.Eventually(t, patience, "node 103 freezes", func() error {
-		status, err := c.Status("c3")
-		if err == nil && status.Frozen == "" {
-			err = fmt.Errorf("it is at metadata offset %d", status.MetadataOffset)
-		}
-		return err
-	})
-	awaitCause(t, c.Cluster, "version", "node 103 runs an older build")
-	c.Restart("c3")
-	c.AwaitAgreement(patience)
-	awaitCause(t, c.Cluster, "", "")
-}
-
-// With TLS and an authorizer, the quorum checks which broker forwards a request. The previous build names itself differently.
+// With TLS and an authorizer, the quorum checks which broker forwards a request.
 func TestRollingUpgradeOfASecureCluster(t *testing.T) {
 	if *upgrades == 1 {
 		t.Skip("restarts many nodes; run make long SUITE=upgrades")
 	}
-	previous := harness.PreviousBinary(t)
+	next := harness.NextBinary(t)
 	t.Parallel()
-	c := startPreviousBuild(t, previous, harness.Options{Secure: true, Controllers: 1, Brokers: 2})
+	c := startPreviousBuild(t, next, harness.Options{Secure: true, Controllers: 1, Brokers: 2})
 	for i, step := range []struct{ node, binary string }{
 		{"c1", c.current}, {"b1", c.current}, {"c1", c.previous}, {"b2", c.current}, {"c1", c.current},
 	} {
@@ -183,7 +155,7 @@ func TestRollingUpgradeOfASecureCluster(t *testing.T) {
 		c.AwaitReady(step.node)
 		c.forwardThroughEachBroker(fmt.Sprint("step-", i))
 	}
-	c.retry("feature", "upgrade", "skiff.version=3")
+	c.retry("feature", "upgrade", nextLevel)
 	c.forwardThroughEachBroker("raised")
 }
 

@@ -115,7 +115,7 @@ func (o *operator) awaitRefusal(name string) {
 }
 
 func (o *operator) manageBrokers() {
-	o.initQuorum("--level 2")
+	o.initQuorum("--level 4")
 	o.addBroker(1)
 	o.addBroker(2)
 	o.run("skiff topic describe orders || skiff topic create orders --partitions 3 --replication-factor 2")

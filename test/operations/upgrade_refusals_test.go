@@ -7,13 +7,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
-const (
-	// raiseCommand is the next step that a refused denial must name.
-	raiseCommand = "skiff feature upgrade skiff.version=3"
-	deniedName   = "User:CN=eve"
+const deniedName = "User:CN=eve"
+
+var (
+	// nextLevel is the argument of `skiff feature upgrade`.
+	nextLevel = fmt.Sprintf("%s=%d", fsm.FeatureVersion, fsm.NewestLevel+1)
+	// oldRange is how a refusal describes the previous build.
+	oldRange = fmt.Sprintf("supports %s from %d to %d, not %d", fsm.FeatureVersion, fsm.FirstLevel, fsm.NewestLevel, fsm.NewestLevel+1)
 )
 
 // checkRefusals requests everything that must wait for the end of the upgrade. Either build may be the active
@@ -25,10 +29,15 @@ func (u *rollingUpgrade) checkRefusals() {
 			old = append(old, fmt.Sprint(n.ID))
 		}
 	}
+	oldVoter := slices.ContainsFunc([]string{"c1", "c2", "c3"}, func(name string) bool { return u.builds[name] == u.previous })
 	if len(old) > 0 {
-		u.mustRefuse(func(text string) bool { return namesOldNodes(text, old) }, "feature", "upgrade", "skiff.version=3")
+		u.mustRefuse(func(text string) bool {
+			return namesOldNodes(text, old) || oldVoter && strings.Contains(text, "this controller "+oldRange)
+		}, "feature", "upgrade", nextLevel)
 	}
-	u.mustRefuse(func(text string) bool { return strings.Contains(text, raiseCommand) }, "pki", "deny", deniedName)
+	if !oldVoter { // a denial is new only for the made-up build
+		u.mustRefuse(func(text string) bool { return strings.Contains(text, "skiff feature upgrade "+nextLevel) }, "pki", "deny", deniedName)
+	}
 }
 
 // mustRefuse checks that a command fails as expected. It retries after other errors, such as a timeout.
@@ -46,7 +55,7 @@ func (c *mixedCluster) mustRefuse(expected func(text string) bool, args ...strin
 	})
 }
 
-var oldNode = regexp.MustCompile(`(?:node|broker) (\d+) runs a build that supports skiff.version from 1 to 2, not 3`)
+var oldNode = regexp.MustCompile(`(?:node|broker) (\d+) runs a build that ` + oldRange)
 
 // namesOldNodes reports whether a refusal names exactly these node ids, each with its build.
 func namesOldNodes(refusal string, ids []string) bool {
@@ -58,12 +67,12 @@ func namesOldNodes(refusal string, ids []string) bool {
 }
 
 func TestRefusalMustNameExactlyTheOldNodes(t *testing.T) {
-	const build = " runs a build that supports skiff.version from 1 to 2, not 3; "
+	build := " runs a build that " + oldRange + "; "
 	for refusal, want := range map[string]bool{
 		"quorum node 101" + build + "broker 2" + build:                      true,
 		"quorum node 101" + build:                                           false,
 		"quorum node 101" + build + "broker 2" + build + "broker 3" + build: false,
-		"this controller supports skiff.version from 1 to 2, not 3":         false,
+		"this controller " + oldRange:                                       false,
 	} {
 		if got := namesOldNodes(refusal, []string{"101", "2"}); got != want {
 			t.Errorf("%q: got %t, want %t", refusal, got, want)

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -35,10 +36,10 @@ const (
 	upgradeGroup      = "readers"
 )
 
-// TestRollingUpgrade takes a cluster under load from the previous level's build to this one. It upgrades the nodes in the
+// TestRollingUpgrade takes a cluster under load from this build to one of the next level. It upgrades the nodes in the
 // order of the seed, rolls two back, raises the level, and then denies a certificate and replaces a voter.
 func TestRollingUpgrade(t *testing.T) {
-	previous := harness.PreviousBinary(t)
+	next := harness.NextBinary(t)
 	t.Parallel()
 	first := cmp.Or(*upgradeSeed, rand.Uint64N(1_000_000)+1)
 	for seed := first; seed < first+*upgrades; seed++ {
@@ -46,13 +47,13 @@ func TestRollingUpgrade(t *testing.T) {
 			if *upgrades > 1 {
 				t.Parallel()
 			}
-			u := startUpgrade(t, previous, seed)
+			u := startUpgrade(t, next, seed)
 			u.upgradeAll(orderOf(seed))
 			u.rollBackAndForward(u.pick("c"), u.pick("b"))
-			u.retry("feature", "upgrade", "skiff.version=3")
+			u.retry("feature", "upgrade", nextLevel)
 			u.checkNoWayBack(u.pick("c"))
 			u.checkNoWayBack(u.pick("b"))
-			u.retry("pki", "deny", deniedName) // checkRefusals has asked for this at level 2
+			u.retry("pki", "deny", deniedName) // checkRefusals has asked for this before the upgrade
 			u.replaceVoter(u.pick("c"))
 			t.Log(u.load.End(t, u.BootstrapServers()))
 		})
@@ -65,9 +66,9 @@ func TestRollingUpgradeWithinALevel(t *testing.T) {
 	if *upgrades == 1 {
 		t.Skip("restarts many nodes; run make long SUITE=upgrades")
 	}
-	previous := harness.PreviousBinary(t)
+	next := harness.NextBinary(t)
 	t.Parallel()
-	u, voters := startUpgrade(t, previous, 1), []string{"c1", "c2", "c3"}
+	u, voters := startUpgrade(t, next, 1), []string{"c1", "c2", "c3"}
 	u.switchTo("b1", u.current)
 	u.switchTo("c1", u.current)
 	u.activate("c2")
@@ -106,9 +107,9 @@ type rollingUpgrade struct {
 	steps int64
 }
 
-func startUpgrade(t *testing.T, previous string, seed uint64) *rollingUpgrade {
+func startUpgrade(t *testing.T, next string, seed uint64) *rollingUpgrade {
 	// Frequent snapshots and short segments make each build read such files of the other.
-	c := startPreviousBuild(t, previous, harness.Options{Set: []string{"metadata.log.max.snapshot.interval.ms=1000", "offsets.topic.num.partitions=1"}})
+	c := startPreviousBuild(t, next, harness.Options{Set: []string{"metadata.log.max.snapshot.interval.ms=1000", "offsets.topic.num.partitions=1"}})
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -159,12 +160,12 @@ func (u *rollingUpgrade) switchTo(name, binary string) {
 	u.t.Logf("%s runs %s (killed: %t) after %s", name, filepath.Base(binary), kill, time.Since(began).Round(time.Millisecond))
 }
 
-// rollBackAndForward checks that the previous build still works while the level is 2, also as the active controller.
+// rollBackAndForward checks that the previous build still works before the level is raised, also as the active controller.
 func (u *rollingUpgrade) rollBackAndForward(voter, broker string) {
-	snapshot := filepath.Join(u.t.TempDir(), "level2.snapshot")
+	snapshot := filepath.Join(u.t.TempDir(), "before.snapshot")
 	u.retry("snapshot", "save", snapshot)
 	if out, err := exec.Command(u.previous, "snapshot", "verify", snapshot).CombinedOutput(); err != nil {
-		u.t.Errorf("the previous build cannot read a snapshot of level 2: %v: %s", err, out)
+		u.t.Errorf("the previous build cannot read a snapshot of its level: %v: %s", err, out)
 	}
 	u.switchTo(voter, u.previous)
 	u.activate(voter)
@@ -202,12 +203,12 @@ func (u *rollingUpgrade) restore() {
 	u.t.Logf("restored; %s is the active controller", u.ActiveController())
 }
 
-// checkNoWayBack checks that the previous build leaves a directory of level 3 untouched.
+// checkNoWayBack checks that the previous build leaves a directory of the next level untouched.
 func (u *rollingUpgrade) checkNoWayBack(name string) {
 	dir := filepath.Join(u.Dir(), name)
 	harness.Eventually(u.t, patience, name+" stores the level", func() error {
 		meta, err := os.ReadFile(filepath.Join(dir, "meta"))
-		if err == nil && !bytes.Contains(meta, []byte(`"level": 3`)) {
+		if err == nil && !bytes.Contains(meta, fmt.Appendf(nil, `"level": %d`, fsm.NewestLevel+1)) {
 			err = fmt.Errorf("its meta file is %q", meta)
 		}
 		return err

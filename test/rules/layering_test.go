@@ -123,6 +123,7 @@ var layers = []string{
 	"test/bench",
 	"test/sim/balancing",
 	"test/sim",
+	"test/nextlevel",
 	"test/records",
 	"test/harness",
 	"test/bench/fleet",

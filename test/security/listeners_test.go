@@ -130,7 +130,7 @@ func (l *listenerTest) startBrokers(keysURL string) {
 		admin, err := freeport.Address()
 		l.check(err)
 		l.admins = append(l.admins, admin)
-		cmd := exec.Command(harness.Binary(l), "brokerd", "--config", file, "--node-id", fmt.Sprint(id), "--data", filepath.Join(dir, "data"),
+		cmd := exec.Command(harness.Binary(l), "brokerd", "--config", file, "--node-id", fmt.Sprint(id), "--data-dir", filepath.Join(dir, "data"),
 			"--controllers", l.quorum.Controllers()[0], "--set", "admin.listeners="+admin, "--set", "log.level=trace")
 		log := filepath.Join(dir, "broker.log")
 		l.logs = append(l.logs, log)

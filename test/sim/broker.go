@@ -261,7 +261,7 @@ func (b *broker) register() {
 		ClusterId: b.s.empty.ClusterID(), BrokerId: b.id, IncarnationId: b.incarnation.Bytes(), PreviousBrokerEpoch: b.previousEpoch,
 		Directories:       b.usable(),
 		Listeners:         []*metadatav1.Listener{{Name: "PLAINTEXT", Host: b.name, Port: 9092}},
-		Features:          supported(),
+		Features:          fsm.FeaturesProto(fsm.Supported()),
 		MinInsyncReplicas: b.static.MinInSyncReplicas(),
 	}
 	if b.s.announcesFollowerReads() {
@@ -282,11 +282,6 @@ func (b *broker) register() {
 		b.s.tracef("%s is registered with broker epoch %d", b.name, resp.GetBrokerEpoch())
 		b.poke()
 	})
-}
-
-// supported returns the features that every process supports.
-func supported() []*metadatav1.Feature {
-	return []*metadatav1.Feature{{Name: controller.FeatureName, MinLevel: 1, MaxLevel: 1}}
 }
 
 // heartbeat sends a heartbeat. The broker tries another node after half a session without a response.

@@ -55,13 +55,17 @@ type checker struct {
 	// running holds the reassignments at every metadata offset so far. rerouted is set if they may have changed.
 	running  []movesFrom
 	rerouted bool
+	// drained holds the brokers that accept no new replicas.
+	drained map[int32]bool
+	// reason is the code of the batch that is being checked.
+	reason string
 }
 
 func newChecker(s *Sim, genesis *fsm.Image) *checker {
 	c := &checker{
 		s: s, head: genesis, digests: map[int64]fsm.Digest{genesis.NextOffset(): genesis.Digest()},
 		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*partitionModel{}, requests: map[fsm.UUID]*requestState{}, settings: newSettings(genesis), registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
-		active: map[int32]bool{}, stopping: map[int32]bool{},
+		active: map[int32]bool{}, stopping: map[int32]bool{}, drained: map[int32]bool{},
 	}
 	return c
 }
@@ -163,6 +167,7 @@ func (c *checker) advance(n *node, env *metadatav1.Envelope, res fsm.Result) {
 
 // batch applies the records of one decision to the model.
 func (c *checker) batch(b *metadatav1.Batch) {
+	c.reason = b.GetReason().GetCode()
 	after := c.tookEffect(b)
 	c.moved(b)
 	for _, r := range b.GetRecords() {
@@ -184,6 +189,9 @@ func (c *checker) noteActive(r *metadatav1.Record) {
 		id := ch.GetBrokerId()
 		if ch.InControlledShutdown != nil {
 			c.stopping[id] = ch.GetInControlledShutdown()
+		}
+		if ch.Hold != nil {
+			c.drained[id] = ch.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_DRAINED
 		}
 		if ch.Fenced != nil {
 			c.active[id] = !ch.GetFenced()

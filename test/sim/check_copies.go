@@ -103,6 +103,7 @@ func (c *checker) keepsCopies(id fsm.PartitionID, was, t *partitionModel) {
 	case t.leader < 0:
 		t.leaderlessSince = c.s.agenda.now
 	default:
+		c.countElection(was, t.leader)
 		c.elected(id, was, t)
 	}
 }
@@ -123,8 +124,8 @@ func (c *checker) droppedReplicas(id fsm.PartitionID, was, t *partitionModel, dr
 
 // elected checks that a new leader has every acknowledged record that another replica has.
 func (c *checker) elected(id fsm.PartitionID, was, t *partitionModel) {
-	unclean := c.settings.now.unclean(c.topicNames[id.Topic]) && !was.counts(t.leader)
-	if !was.counts(t.leader) {
+	unclean := c.allowsLoss(id.Topic) && !was.counts(t.leader)
+	if !was.counts(t.leader) && c.reason != completeLog {
 		t.lossyEpoch = t.leaderEpoch
 	}
 	// One change can admit a replica to the ISR, complete a reassignment, and so take the leadership from a live leader.

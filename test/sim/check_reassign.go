@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -92,11 +93,13 @@ func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.Pa
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 	lastKnown := len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(t.replicas, []int32{t.leader})
 	longest := len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)
-	if !lastKnown && !longest && !c.settings.now.unclean(c.topicNames[id.Topic]) {
+	// A log that extends a complete one does not wait for ever. It must lose nothing.
+	extendsComplete := c.s.opt.Durable && len(was.isr) == 0 && time.Duration(c.s.agenda.now-was.leaderlessSince) >= completeWait
+	if !lastKnown && !longest && !extendsComplete && !c.allowsLoss(id.Topic) {
 		c.s.fail(17, "%s: broker %d was elected uncleanly, which is not allowed: %s", c.name(id), t.leader, was)
 	}
 	c.s.stats.recoveries++
-	if !c.s.opt.Durable || c.settings.now.unclean(c.topicNames[id.Topic]) {
+	if !c.s.opt.Durable || c.allowsLoss(id.Topic) {
 		c.giveUp(t)
 	}
 }

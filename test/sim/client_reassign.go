@@ -137,7 +137,7 @@ func (m *move) expectedCode(c *checker, item *controllerv1.Reassignment) control
 		return bad
 	}
 	for i, id := range target {
-		if slices.Contains(target[:i], id) || !c.registered[id] {
+		if slices.Contains(target[:i], id) || !c.registered[id] || c.drained[id] && !slices.Contains(t.replicas, id) {
 			return bad
 		}
 	}

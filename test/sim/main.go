@@ -63,7 +63,7 @@ type flags struct {
 	out                     io.Writer
 	seed, start             uint64
 	seeds, steps, seconds   int
-	duration                time.Duration
+	duration, elections     time.Duration
 	plant, without          string
 	verbose, trace, noSmall bool
 	outages, transactions   bool
@@ -76,6 +76,7 @@ func (f *flags) parse() {
 	flag.IntVar(&f.seconds, "seconds", 0, "stop after this many seconds of real time; 0 runs all seeds")
 	flag.IntVar(&f.steps, "steps", 0, "number of events before all faults are healed; 0 means 90 s of virtual time")
 	flag.DurationVar(&f.duration, "duration", 0, "virtual time before all faults are healed")
+	flag.DurationVar(&f.elections, "elections", 0, "mean pause between requests that elect leaders or drain brokers; 0 sends none")
 	flag.StringVar(&f.plant, "plant", "", "deliberate bug to enable, to test the checkers")
 	flag.StringVar(&f.without, "without", "", "comma-separated list of things to disable: fault numbers, moves, configs, directories, deletes")
 	flag.BoolVar(&f.outages, "outages", false, "inject mostly power failures, and leave out the clients that create topics")
@@ -94,7 +95,7 @@ func (f *flags) options(seed uint64) Options {
 	if f.transactions {
 		o = o.withTransactions()
 	}
-	o.Steps, o.Plant = f.steps, Plant(f.plant)
+	o.Steps, o.Plant, o.Elections = f.steps, Plant(f.plant), f.elections
 	if f.duration > 0 {
 		o.Duration = f.duration
 	}
@@ -119,7 +120,7 @@ func (f *flags) one(seed uint64) bool {
 	f.say("%s\nseed %d breaks %s", strings.Join(s.Trace(), "\n"), seed, v)
 	if !f.noSmall {
 		small, last := Shrink(o, v)
-		f.say("smaller: sim -seed %d -outages=%t -transactions=%t -steps %d -without '%s' -plant '%s'\n%s", seed, f.outages, f.transactions, small.Steps, formatWithout(small.Without), small.Plant, last)
+		f.say("smaller: sim -seed %d -outages=%t -transactions=%t -elections %s -steps %d -without '%s' -plant '%s'\n%s", seed, f.outages, f.transactions, f.elections, small.Steps, formatWithout(small.Without), small.Plant, last)
 	}
 	return false
 }
@@ -127,6 +128,6 @@ func (f *flags) one(seed uint64) bool {
 // Summary returns the statistics of a run in one line.
 func (s *Sim) Summary() string {
 	st := s.stats
-	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, %d commits, %d interrupted, %d offsets fetched, %d assignments, admin %v, operators %v, %d truncations, %d excused, %d deletions, %d wiped, %d unclean elections, %d records given up, %d in stray/, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
-		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.commits, st.interrupted, st.fetched, st.assignments, st.adminOps, st.petitions, st.truncations, st.excused, st.deletions, st.wiped, st.recoveries, st.givenUp, st.strayed, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
+	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, %d commits, %d interrupted, %d offsets fetched, %d assignments, admin %v, operators %v, %d truncations, %d excused, %d deletions, %d wiped, elections %v, %d records given up, %d in stray/, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
+		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.commits, st.interrupted, st.fetched, st.assignments, st.adminOps, st.petitions, st.truncations, st.excused, st.deletions, st.wiped, st.elections, st.givenUp, st.strayed, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
 }

@@ -82,7 +82,7 @@ func (n *node) boot() {
 	registration := &metadatav1.ControllerRegistered{
 		NodeId: n.id, DirectoryId: nodeDirectory(n.id).Bytes(), IncarnationId: incarnation.Bytes(),
 		Listeners: []*metadatav1.Listener{{Name: "CONTROLLER", Host: n.name, Port: 9093}},
-		Features:  supported(),
+		Features:  fsm.FeaturesProto(fsm.Supported()),
 	}
 	n.core = active.NewCore(active.Config{
 		NodeID: n.id, DirectoryID: nodeDirectory(n.id), IncarnationID: incarnation, Depth: s.opt.Depth,
@@ -92,7 +92,7 @@ func (n *node) boot() {
 		},
 		Registration:   func() *metadatav1.ControllerRegistered { return registration },
 		SessionTimeout: s.plant.session(s.opt.Session), LongSessionTimeout: s.opt.LongSession,
-		ProposeTimeout: s.opt.ProposeTimeout,
+		ProposeTimeout: s.opt.ProposeTimeout, BalanceInterval: 10 * s.opt.Elections,
 	})
 	s.tracef("%s starts at metadata offset %d", n.name, n.img.AppliedOffset())
 	n.hearOfCommit()

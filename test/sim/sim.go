@@ -41,6 +41,9 @@ type Options struct {
 	Moves, Configs time.Duration
 	// Deletes is the mean pause between DeleteRecords requests for a topic; 0 disables them.
 	Deletes time.Duration
+	// Elections is the mean pause between requests that elect leaders or drain brokers; 0 disables them. Leaders are
+	// then also balanced after ten such pauses, and not after 5 minutes.
+	Elections time.Duration
 	// Outages makes half of all faults power failures of several brokers, or wiped followers.
 	Outages bool
 	// Transactions replaces the plain producers and consumers with those of transactions and of a KIP-848 group.
@@ -170,6 +173,8 @@ type Stats struct {
 	commits, interrupted, fetched, assignments int
 	fencings                                   map[string]int
 	adminOps                                   map[result]int
+	// elections counts the new leaders by the kind of their election.
+	elections map[string]int
 	// petitions counts the operators' requests, by whether they got a response.
 	petitions map[bool]int
 	dropped   map[string]int
@@ -181,7 +186,7 @@ func New(opt Options) *Sim {
 	s := &Sim{
 		opt: opt, plant: opt.Plant, rnd: rand.New(rand.NewPCG(opt.Seed, 0x51)), files: partlog.NewFileBudget(1 << 16),
 		limits: controller.DefaultLimits(), defaults: controller.KafkaDefaults(),
-		stats: Stats{petitions: map[bool]int{}, adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{}},
+		stats: Stats{elections: map[string]int{}, petitions: map[bool]int{}, adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{}},
 	}
 	s.agenda.now = epochStart
 	s.trace.hash = fnv.New64a()
@@ -214,6 +219,7 @@ func New(opt Options) *Sim {
 func genesis() *fsm.Image {
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
 		ClusterId: fsm.UUID{0xc1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{0x11}}.Proto(), NextMetadataOffset: 1,
+		Level: fsm.NewestLevel,
 	})
 	if err != nil {
 		panic(err) // the arguments are constants
@@ -250,6 +256,9 @@ func (s *Sim) populate() {
 	}
 	s.visitor = &adminClient{proc: make("visitor"), s: s}
 	s.visitor.start()
+	if s.opt.Elections > 0 {
+		s.requestElections()
+	}
 	s.operators = []*operator{s.newMover(make("mover")), s.newTuner(make("tuner"))}
 	for _, o := range s.operators {
 		o.start()

@@ -11,9 +11,6 @@
 // A step affects at most one quorum node and one broker; only Strand and Blackout briefly affect more. So the cluster
 // must make progress, and a stall is a violation too.
 //
-// A run can start at the previous level of skiff.version, and raise it under load. Its log entries and snapshots must
-// then decode with the schema of the level at which they were written.
-//
 // A run can add the clients and the checker of package transactions. Its proxy then stands in front of every broker.
 //
 // A seed repeats the schedule and the workload. It does not repeat the timing of the processes.

@@ -93,7 +93,7 @@ func (s scene) swapPorts() func() {
 }
 
 func (s scene) swapDisks() func() {
-	return s.swap(func(of *service) []string { return []string{"--data", of.data} })
+	return s.swap(func(of *service) []string { return []string{"--data-dir", of.data} })
 }
 
 // swap runs each of the two nodes with the flags of the other one.

@@ -56,8 +56,6 @@ type Report struct {
 	MetadataOffset  int64  `json:"metadata_offset"`
 	ControllerEpoch int64  `json:"controller_epoch"`
 	Digest          string `json:"digest"`
-	// Levels counts what was decoded with the schema of each level of skiff.version.
-	Levels map[int32]*LevelCounts `json:"levels,omitempty"`
 	// Transactions counts the outcomes, the errors and the late requests of a run with transactions.
 	Transactions map[string]int `json:"transactions,omitempty"`
 	// Violations counts the violations by kind.

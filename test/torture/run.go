@@ -38,21 +38,18 @@ type Options struct {
 	Seed uint64
 	// For is how long faults are injected.
 	For time.Duration
-	// PreviousLevelFor, if not 0, adds that much time of faults at the previous level of skiff.version, before For starts.
-	// The run then also decodes the Raft log and the snapshots with the schema of their level.
-	PreviousLevelFor time.Duration
 	// AckedLeast is how many records must have been acknowledged before the run ends.
 	AckedLeast int
 	// Kinds lists the faults to inject. Empty means all that this machine supports.
 	Kinds []Kind
-	// StepsMax limits the number of steps at each level; 0 means no limit.
+	// StepsMax limits the number of steps; 0 means no limit.
 	StepsMax int
 	// Secure turns on TLS, SASL and ACLs, renews all certificates every 10 s, and replaces the CA once.
 	Secure bool
 	// Durable gives the topic flush.messages=1, so that it must also survive a Blackout.
 	Durable bool
 	// Transactions adds the workload, the proxy and the checker of package transactions. It excludes Secure,
-	// PreviousLevelFor, Blackhole and CutLink, because the proxy reads all requests and hides their senders.
+	// Blackhole and CutLink, because the proxy reads all requests and hides their senders.
 	Transactions bool
 	// Required lists keys of Report.Faults. A run with Transactions fails unless all have happened.
 	Required []string
@@ -149,12 +146,9 @@ func (r *run) startCluster() {
 	if o.script == nil { // scripts keep the default, in which consumers read from the leader
 		cluster.Racks, cluster.Set = racks, append([]string{harness.RackAwareSelector}, cluster.Set...)
 	}
-	if o.PreviousLevelFor > 0 {
-		cluster.Level = previousLevel
-	}
 	var disks map[string]*harness.Disk
 	if needs(diskKinds) {
-		size := diskLeast + int64((o.For+o.PreviousLevelFor).Seconds())*perSecond*recordBytesMost
+		size := diskLeast + int64(o.For.Seconds())*perSecond*recordBytesMost
 		disks = harness.MountDisks(r.t, cluster.Dir, fileSystem, size, nodeNames(cluster.Controllers, cluster.Brokers)...)
 	}
 	var err error
@@ -278,8 +272,6 @@ func (r *run) inject(ctx context.Context) error {
 	case r.options.script != nil:
 		r.options.script(&r.stage)
 		err = errors.Join(r.examiner.awaitHealthy(ctx), r.work.awaitProgress(ctx))
-	case r.options.PreviousLevelFor > 0:
-		err = r.injectFaultsAtBothLevels(ctx, schedule)
 	default:
 		err = r.injectFaults(ctx, schedule, r.options.For)
 	}

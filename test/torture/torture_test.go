@@ -56,7 +56,7 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	t.Parallel()
 	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
 	t.Logf("seed %d, %v of faults; again: make long SUITE=torture SEED=%d DURATION=%.0f SECURE=%t DURABLE=%t", seed, duration(), seed, duration().Seconds(), *secure, *durable)
-	conclude(t, torture.Run(t, torture.Options{Seed: seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable}))
+	conclude(t, torture.Run(t, torture.Options{Seed: seed, For: duration(), AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable}))
 }
 
 // conclude writes the report, and fails the test if it has violations.

@@ -61,7 +61,7 @@ func (w *world) setTopic(name string, partitions int32) {
 	}
 	for i := have; i < partitions; i++ {
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-			TopicId: id.Bytes(), PartitionId: i, Replicas: []int32{1}, Isr: []int32{1}, Leader: -1,
+			TopicId: id.Bytes(), PartitionId: i, Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1,
 		}}})
 	}
 	if partitions == 0 {

@@ -63,7 +63,7 @@ func withTopic(tb testing.TB, img *fsm.Image, name string, partitions int32) *fs
 	records := []*metadatav1.Record{{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: name, TopicId: id.Bytes()}}}}
 	for i := range partitions {
 		records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
-			TopicId: id.Bytes(), PartitionId: i, Replicas: []int32{1}, Isr: []int32{1}, Leader: -1,
+			TopicId: id.Bytes(), PartitionId: i, Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1,
 		}}})
 	}
 	return fold(tb, img, records...)

@@ -61,7 +61,7 @@ func launch(t *testing.T, id int, dir, listen string, more ...string) *process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := append([]string{"--node-id", fmt.Sprint(id), "--data", dir, "--listeners", "CONTROLLER://" + listen, "--admin", "127.0.0.1:0", "--log-format", "json"}, more...)
+	args := append([]string{"--node-id", fmt.Sprint(id), "--data-dir", dir, "--listeners", "CONTROLLER://" + listen, "--admin", "127.0.0.1:0", "--log-format", "json"}, more...)
 	cmd := exec.Command(self, args...)
 	cmd.Env = append(os.Environ(), asQuorumd+"=1")
 	return &process{Process: harness.StartProcess(t, cmd, ""), t: t, id: id, dir: dir}

@@ -133,7 +133,7 @@ func (f *finder) confirmedImage(ctx context.Context, id int32) (_ *fsm.Image, he
 	} else if err != nil {
 		return nil, 0, advice.QuorumError("read the metadata", err)
 	}
-	img, err := inspect.ReadPublic(ctx, c, c.ActiveController(), status.GetNextMetadataOffset())
+	img, err := c.PublicImage(ctx, c.ActiveController(), nil)
 	if img == nil || img.NextOffset() < status.GetNextMetadataOffset() {
 		return nil, 0, advice.QuorumError("read the metadata", errors.Join(err, ctx.Err()))
 	}

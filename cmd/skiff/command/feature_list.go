@@ -46,9 +46,6 @@ func (l *listedFeature) narrow(img *fsm.Image) {
 				return
 			}
 		}
-		if l.Name != fsm.FeatureVersion {
-			l.Max = 0
-		}
 	}
 	for n := range img.Controllers() {
 		intersect(n.Features)

@@ -153,7 +153,7 @@ func TestCommandsThatChangeSomethingPrintTheProfile(t *testing.T) {
 }
 
 func TestDamagedProfilesStopOnlyTheCommandsThatNeedThem(t *testing.T) {
-	full := golden(t, "1-full.snapshot")
+	full := golden(t, "9-full.snapshot")
 	withProfiles(t)
 	write(t, "full", full)
 	write(t, profile.Path(), []byte("profiles: ["))

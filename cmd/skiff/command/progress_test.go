@@ -132,7 +132,7 @@ func TestRestoreShowsItsBytesAndSteps(t *testing.T) {
 	t.Parallel()
 	term := tooltest.OpenTerminal(t, 100, 24)
 	path := filepath.Join(t.TempDir(), "full")
-	if err := os.WriteFile(path, golden(t, "1-full.snapshot"), 0o600); err != nil {
+	if err := os.WriteFile(path, golden(t, "9-full.snapshot"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {

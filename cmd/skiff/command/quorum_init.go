@@ -139,9 +139,6 @@ func parseVoters(text string) ([]bootstrap.Voter, error) {
 
 // initQuorum initialises a quorum and converts errors to exit errors.
 func (f *finder) initQuorum(ctx context.Context, voters []bootstrap.Voter, opts bootstrap.Options) (result bootstrap.Result, err error) {
-	if opts.Level == fsm.Level1 {
-		return result, exit.Usage("pass --level 2, or leave the flag out", "a new cluster cannot start at level 1 of %s", fsm.FeatureVersion)
-	}
 	if _, err := fsm.ParseUUID(opts.ClusterID); err != nil && opts.ClusterID != "" {
 		return result, exit.Usage("pass 22 characters of base64, as `kafka-storage.sh random-uuid` prints them, or leave the flag out", "invalid --cluster-id %q: %v", opts.ClusterID, err)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -131,10 +130,6 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 			Code: exit.CodeRefused, Fix: "correct --data-dir or --controllers",
 			Cause: fmt.Sprintf("%s belongs to cluster %s, but the active controller belongs to cluster %s; nothing was changed", r.dir, plan.ClusterID, found),
 		}
-	}
-	if status.GetLevel() < fsm.Level2 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the node can join only at %[1]s %[2]d; upgrade all nodes, then run `skiff feature upgrade %[1]s=%[2]d --without ID` with its id\n",
-			fsm.FeatureVersion, fsm.Level2)
 	}
 	plan.ClusterID = found
 	return nil

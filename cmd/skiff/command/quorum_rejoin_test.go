@@ -5,9 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -25,21 +23,5 @@ func TestRejoinNeverSetsAMajorityAside(t *testing.T) {
 		c.Start(followers[0])
 		c.Start(followers[1])
 		c.AwaitSame()
-	})
-}
-
-func TestRejoinWarnsThatItNeedsLevel2(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := quorumtest.Start(t, 3, nil)
-		options := c.BootstrapOptions()
-		options.Level = fsm.Level1
-		if _, err := bootstrap.Init(t.Context(), c.Voters(), options); err != nil {
-			t.Fatal(err)
-		}
-		c.AwaitSame()
-		follower := c.Others(c.Active())[0]
-		c.Crash(follower)
-		expectExit(t, finderOf(c).quorumRejoin(), "--dry-run --data-dir "+follower.Dir, exit.CodeOK, "skiff feature upgrade skiff.version=2")
 	})
 }

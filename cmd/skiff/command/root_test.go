@@ -99,7 +99,6 @@ func TestFlagErrorsAreForPeople(t *testing.T) {
 		`--dry-run "perhaps": want true or false`:                  {"elect", "--dry-run=perhaps"},
 		`--max-lifetime "long": want a duration such as`:           {"token", "create", "--max-lifetime", "long"},
 		"--partitions 10001: one request can create at most 10000": {"topic", "create", "x", "--partitions", "10001"},
-		"cannot start at level 1":                                  {"quorum", "init", "--voters", "101@127.0.0.1:1", "--level", "1"},
 		"invalid --cluster-id":                                     {"quorum", "init", "--voters", "101@127.0.0.1:1", "--cluster-id", "test-cluster"},
 		`"reed" is not a valid ACL operation`:                      {"acl", "create", "--topic", "x", "--allow-principal", "User:a", "--operation", "reed"},
 		"--to-offset -1: the offset must not be negative":          {"group", "reset", "readers", "--to-offset=-1"},
@@ -192,7 +191,7 @@ func TestConfigPrintShowsSources(t *testing.T) {
 			t.Errorf("%s = %q (%s), want %q", v.Key, v.Value, v.Source, w)
 		}
 	}
-	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data", "/d", "--controllers", "127.0.0.1:1"); code != exit.CodeOK || stdout != "ok\n" {
+	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data-dir", "/d", "--controllers", "127.0.0.1:1"); code != exit.CodeOK || stdout != "ok\n" {
 		t.Errorf("check: %d %q", code, stdout)
 	}
 }

@@ -42,8 +42,11 @@ func position(lineage fsm.LineageID, offset int64) string {
 	return fmt.Sprintf("lineage %s, metadata offset %d", lineage, offset)
 }
 
-// badSnapshot returns the exit error for a snapshot that is damaged or too new.
+// badSnapshot returns the exit error for a snapshot that is damaged, too old or too new.
 func badSnapshot(path string, err error) error {
+	if errors.Is(err, fsm.ErrDevelopmentBuild) {
+		return exit.Failed(fsm.DevelopmentBuildFix, "%s %w", path, fsm.ErrDevelopmentBuild)
+	}
 	var newer *fsm.NewerSnapshotError
 	if errors.As(err, &newer) {
 		return &exit.Error{

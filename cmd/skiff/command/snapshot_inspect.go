@@ -149,7 +149,7 @@ func (v *inspected) print(w io.Writer, format output.Format) error {
 func (v *inspected) summary() output.Rows {
 	var t output.Rows
 	t.Add("file", fmt.Sprintf("%s (%s)", v.File, human.Bytes(v.Bytes)))
-	t.Add("format", fmt.Sprintf("%d, reader level %d", v.Format, v.FeatureLevel))
+	t.Add("format", fmt.Sprintf("%d, skiff.version %d", v.Format, v.FeatureLevel))
 	t.Add("cluster id", v.ClusterID)
 	t.Add("lineage", v.Lineage)
 	ancestors := make([]string, 0, len(v.Ancestors))

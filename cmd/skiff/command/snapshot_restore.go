@@ -305,9 +305,6 @@ func (r *restoring) awaitLeader() {
 // irreversible lists the effects of the restore that cannot be undone.
 func (r *restoring) irreversible(done bootstrap.Restored) []string {
 	list := []string{"the voters' empty directories become part of the restored cluster"}
-	if done.Before.DigestVersion() < done.After.DigestVersion() {
-		list = append(list, "the metadata is upgraded to a newer format: earlier versions of Skiff may be unable to join the cluster")
-	}
 	if !r.replace {
 		return list
 	}

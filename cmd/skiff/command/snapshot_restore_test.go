@@ -9,7 +9,6 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
@@ -158,30 +157,6 @@ func TestRestoreDryRunHidesRandomIDs(t *testing.T) {
 			if strings.Contains(text, id) != shown {
 				t.Errorf("%s: %s is shown %t, want %t, in\n%s", name, id, !shown, shown, text)
 			}
-		}
-	}
-}
-
-// A restore upgrades the metadata format, so it must warn that earlier versions may be unable to join.
-func TestRestoreAnnouncesANewFormat(t *testing.T) {
-	old, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: 1,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	restored, err := fsm.StartLineage(old, fsm.LineageParams{ClusterID: old.ClusterID(), UUID: fsm.UUID{3}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &restoring{replace: true}
-	for _, c := range []struct {
-		before *fsm.Image
-		warns  bool
-	}{{old, true}, {restored, false}} {
-		list := strings.Join(r.irreversible(bootstrap.Restored{Before: c.before, After: restored}), "\n")
-		if strings.Contains(list, "earlier versions") != c.warns {
-			t.Errorf("from digest version %d to %d:\n%s", c.before.DigestVersion(), restored.DigestVersion(), list)
 		}
 	}
 }

@@ -35,12 +35,12 @@ func write(t *testing.T, path string, data []byte) {
 
 // TestSnapshotCommandOutput compares the output of the commands with testdata/snapshot.txt.
 func TestSnapshotCommandOutput(t *testing.T) {
-	full := golden(t, "1-full.snapshot")
+	full := golden(t, "9-full.snapshot")
 	newer := bytes.Clone(full)
 	newer[11]++ // the stream's version
 	files := map[string][]byte{
-		"full": full, "reborn": golden(t, "1-reborn.snapshot"), "init": golden(t, "1-init.snapshot"), "text": []byte("a text and no snapshot"),
-		"cut": full[:700], "newer": newer,
+		"full": full, "reborn": golden(t, "9-reborn.snapshot"), "init": golden(t, "9-init.snapshot"), "text": []byte("a text and no snapshot"),
+		"cut": full[:700], "newer": newer, "earlier": golden(t, "../development-build.snapshot"),
 	}
 	script, err := filepath.Abs(filepath.Join("testdata", "snapshot.txt"))
 	if err != nil {
@@ -58,7 +58,7 @@ func TestSnapshotCommandOutput(t *testing.T) {
 
 // --overwrite must not replace a pipe, a device, a directory or a symbolic link.
 func TestSaveReplacesFilesOnly(t *testing.T) {
-	full := golden(t, "1-full.snapshot")
+	full := golden(t, "9-full.snapshot")
 	t.Chdir(t.TempDir())
 	if err := errors.Join(unix.Mkfifo("pipe", 0o600), os.Mkdir("sub", 0o700), os.Symlink("pipe", "to-pipe"), os.Symlink("file", "to-file"), os.Symlink("pipe", "new.tmp")); err != nil {
 		t.Fatal(err)
@@ -90,7 +90,7 @@ func TestSaveReplacesFilesOnly(t *testing.T) {
 
 // TestVerifyFindsEveryDamage corrupts each byte of a snapshot in two ways, and truncates it at every length.
 func TestVerifyFindsEveryDamage(t *testing.T) {
-	sound := golden(t, "1-full.snapshot")
+	sound := golden(t, "9-full.snapshot")
 	t.Chdir(t.TempDir())
 	const together = 200 // files for one run of the command
 	var files []string
@@ -123,7 +123,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 
 // A failed save leaves no new file, and does not change an existing one.
 func TestFailedSaveLeavesNoFile(t *testing.T) {
-	sound := golden(t, "1-full.snapshot")
+	sound := golden(t, "9-full.snapshot")
 	dir := t.TempDir()
 	path := filepath.Join(dir, "x.snapshot")
 	save := func(data []byte) error {

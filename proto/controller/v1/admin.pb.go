@@ -291,7 +291,7 @@ type ForwardingBroker struct {
 	// metadata_offset that the broker had applied before the request arrived. The request is refused with REQUEST_LATE if the broker was
 	// fenced after that: it may have been paused, and its client gone.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// broker_epoch of the forwarding process. Builds below level 3 of skiff.version do not send it.
+	// broker_epoch of the forwarding process.
 	BrokerEpoch   *int64 `protobuf:"varint,3,opt,name=broker_epoch,json=brokerEpoch,proto3,oneof" json:"broker_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4840,9 +4840,7 @@ type UpdateFeaturesRequest struct {
 	// updates of features.
 	Updates []*FeatureUpdate `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
 	// validate_only requests a dry run.
-	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	// without lists quorum nodes that need not support the new levels. Each must have been unreachable for a minute.
-	Without       []int32 `protobuf:"varint,4,rep,packed,name=without,proto3" json:"without,omitempty"`
+	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4896,13 +4894,6 @@ func (x *UpdateFeaturesRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
-}
-
-func (x *UpdateFeaturesRequest) GetWithout() []int32 {
-	if x != nil {
-		return x.Without
-	}
-	return nil
 }
 
 // FeatureUpdate is the requested change of one feature.
@@ -6194,12 +6185,11 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"q\n" +
 	"\x11AlterQuotasResult\x120\n" +
 	"\x06entity\x18\x01 \x03(\v2\x18.metadata.v1.QuotaEntityR\x06entity\x12*\n" +
-	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xc7\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xb3\x01\n" +
 	"\x15UpdateFeaturesRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x126\n" +
 	"\aupdates\x18\x02 \x03(\v2\x1c.controller.v1.FeatureUpdateR\aupdates\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12\x18\n" +
-	"\awithout\x18\x04 \x03(\x05R\awithout\"o\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnlyJ\x04\b\x04\x10\x05\"o\n" +
 	"\rFeatureUpdate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\x05R\x05level\x124\n" +

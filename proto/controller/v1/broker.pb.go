@@ -46,7 +46,7 @@ type RegisterRequest struct {
 	// intact_since_broker_epoch is the broker epoch since which no write can have been lost, because the machine
 	// has not rebooted. It is absent if the broker cannot prove that, for example after a power failure.
 	IntactSinceBrokerEpoch *int64 `protobuf:"varint,10,opt,name=intact_since_broker_epoch,json=intactSinceBrokerEpoch,proto3,oneof" json:"intact_since_broker_epoch,omitempty"`
-	// min_insync_replicas in the broker's own configuration; 0 from older brokers. The first broker of a new cluster gives the
+	// min_insync_replicas in the broker's own configuration. The first broker of a new cluster gives the
 	// cluster its value.
 	MinInsyncReplicas int32 `protobuf:"varint,11,opt,name=min_insync_replicas,json=minInsyncReplicas,proto3" json:"min_insync_replicas,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -185,7 +185,7 @@ type ReplicaInventory struct {
 	// greatest_leader_epoch that the log knows of. It is above last_leader_epoch when later leaders wrote nothing.
 	GreatestLeaderEpoch int32 `protobuf:"varint,10,opt,name=greatest_leader_epoch,json=greatestLeaderEpoch,proto3" json:"greatest_leader_epoch,omitempty"`
 	// earlier_epochs are up to 16 leader epochs before last_leader_epoch, newest first. They show whether this log
-	// contains a shorter one. Older brokers do not send them.
+	// contains a shorter one.
 	EarlierEpochs []*LeaderEpochEnd `protobuf:"bytes,11,rep,name=earlier_epochs,json=earlierEpochs,proto3" json:"earlier_epochs,omitempty"`
 	// complete means that the replica has confirmed records only once they were on disk, and has lost none of them.
 	Complete bool `protobuf:"varint,12,opt,name=complete,proto3" json:"complete,omitempty"`
@@ -865,7 +865,7 @@ type SessionResponse struct {
 	ControllerEpoch int64 `protobuf:"varint,6,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
 	// metadata_offset that the controller has applied.
 	MetadataOffset int64 `protobuf:"varint,7,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// time_ms is the controller's wall clock in Unix milliseconds. Older builds leave it at 0.
+	// time_ms is the controller's wall clock in Unix milliseconds.
 	TimeMs int64 `protobuf:"varint,8,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// session_timeout_ms is the controller's broker.session.timeout.ms. The broker adopts it.
 	SessionTimeoutMs int64 `protobuf:"varint,9,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"`

@@ -557,7 +557,7 @@ type Beat struct {
 	Behind bool `protobuf:"varint,4,opt,name=behind,proto3" json:"behind,omitempty"`
 	// active_controller is the host:port of the active controller, if the source knows it.
 	ActiveController string `protobuf:"bytes,5,opt,name=active_controller,json=activeController,proto3" json:"active_controller,omitempty"`
-	// lineage of the source's image. Older builds omit it.
+	// lineage of the source's image.
 	Lineage *v1.LineageID `protobuf:"bytes,6,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// leader_verified_ms is a time at which the source was certainly the active controller, in Unix milliseconds on its
 	// clock, or 0. Every change that was acknowledged before that time is below next_metadata_offset.

@@ -33,7 +33,7 @@ type MetadataServiceClient interface {
 	// cancels.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
 	// FollowPublic is Follow without credentials, tokens, quotas and stored responses. It needs only Describe on the
-	// cluster. Older nodes return UNIMPLEMENTED.
+	// cluster.
 	FollowPublic(ctx context.Context, in *FollowPublicRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowPublicResponse], error)
 }
 
@@ -93,7 +93,7 @@ type MetadataServiceServer interface {
 	// cancels.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
 	// FollowPublic is Follow without credentials, tokens, quotas and stored responses. It needs only Describe on the
-	// cluster. Older nodes return UNIMPLEMENTED.
+	// cluster.
 	FollowPublic(*FollowPublicRequest, grpc.ServerStreamingServer[FollowPublicResponse]) error
 	mustEmbedUnimplementedMetadataServiceServer()
 }

@@ -1361,7 +1361,7 @@ type Partition struct {
 	LastKnownElr []int32 `protobuf:"varint,13,rep,packed,name=last_known_elr,json=lastKnownElr,proto3" json:"last_known_elr,omitempty"`
 	// directories of the replicas (16 bytes each), in the order of replicas; empty when none is known.
 	Directories [][]byte `protobuf:"bytes,14,rep,name=directories,proto3" json:"directories,omitempty"`
-	// unclean_leader_epoch is the leader epoch of the latest unclean election, or 0. The fold derives it from level 3 on.
+	// unclean_leader_epoch is the leader epoch of the latest unclean election, or 0. The fold derives it.
 	UncleanLeaderEpoch int32 `protobuf:"varint,15,opt,name=unclean_leader_epoch,json=uncleanLeaderEpoch,proto3" json:"unclean_leader_epoch,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -2231,10 +2231,7 @@ type ControllerClaimed struct {
 	// incarnation_id of its process (16 bytes).
 	IncarnationId []byte `protobuf:"bytes,3,opt,name=incarnation_id,json=incarnationId,proto3" json:"incarnation_id,omitempty"`
 	// nonce distinguishes two claims of one process (16 bytes).
-	Nonce []byte `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// digest_version selects the hash for partitions: 0 is SHA-256, 1 is XXH3. Only the first claim of a lineage
-	// can set it.
-	DigestVersion int32 `protobuf:"varint,5,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
+	Nonce         []byte `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2295,13 +2292,6 @@ func (x *ControllerClaimed) GetNonce() []byte {
 		return x.Nonce
 	}
 	return nil
-}
-
-func (x *ControllerClaimed) GetDigestVersion() int32 {
-	if x != nil {
-		return x.DigestVersion
-	}
-	return 0
 }
 
 // ControllerRegistered says where a quorum node is and what it supports (Kafka's RegisterControllerRecord).
@@ -2467,7 +2457,7 @@ type LineageStarted struct {
 	EpochBase int64 `protobuf:"varint,5,opt,name=epoch_base,json=epochBase,proto3" json:"epoch_base,omitempty"`
 	// unconfirmed means that users' changes are refused until LineageConfirmed. True only for a lineage with ancestors.
 	Unconfirmed bool `protobuf:"varint,6,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// level of skiff.version that the cluster starts at. 0 means 1.
+	// level of skiff.version that the cluster starts at. 0 means the first.
 	Level         int32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3932,13 +3922,12 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\vProducerIDs\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12(\n" +
-	"\x10next_producer_id\x18\x03 \x01(\x03R\x0enextProducerId\"\xb3\x01\n" +
+	"\x10next_producer_id\x18\x03 \x01(\x03R\x0enextProducerId\"\x92\x01\n" +
 	"\x11ControllerClaimed\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12%\n" +
 	"\x0eincarnation_id\x18\x03 \x01(\fR\rincarnationId\x12\x14\n" +
-	"\x05nonce\x18\x04 \x01(\fR\x05nonce\x12%\n" +
-	"\x0edigest_version\x18\x05 \x01(\x05R\rdigestVersion\"\xe0\x01\n" +
+	"\x05nonce\x18\x04 \x01(\fR\x05nonceJ\x04\b\x05\x10\x06\"\xe0\x01\n" +
 	"\x14ControllerRegistered\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12%\n" +

@@ -42,14 +42,12 @@ type SnapshotHeader struct {
 	ClaimOffset int64 `protobuf:"varint,8,opt,name=claim_offset,json=claimOffset,proto3" json:"claim_offset,omitempty"`
 	// last_batch_time_ms of the image.
 	LastBatchTimeMs int64 `protobuf:"varint,9,opt,name=last_batch_time_ms,json=lastBatchTimeMs,proto3" json:"last_batch_time_ms,omitempty"`
-	// feature_level that the records need.
+	// feature_level is the image's level of skiff.version.
 	FeatureLevel int32 `protobuf:"varint,10,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// claim is the last claim, absent before the first.
 	Claim *ControllerClaimed `protobuf:"bytes,11,opt,name=claim,proto3,oneof" json:"claim,omitempty"`
 	// unconfirmed means that users' changes are refused until the lineage is confirmed.
-	Unconfirmed bool `protobuf:"varint,12,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// digest_version says how the partitions are hashed for the digest: 0 by SHA-256, 1 by XXH3.
-	DigestVersion int32 `protobuf:"varint,13,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
+	Unconfirmed   bool `protobuf:"varint,12,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,13 +164,6 @@ func (x *SnapshotHeader) GetUnconfirmed() bool {
 		return x.Unconfirmed
 	}
 	return false
-}
-
-func (x *SnapshotHeader) GetDigestVersion() int32 {
-	if x != nil {
-		return x.DigestVersion
-	}
-	return 0
 }
 
 // SnapshotChunk is a run of records in the snapshot's fixed order.
@@ -335,7 +326,7 @@ var File_metadata_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_metadata_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x1ametadata/v1/snapshot.proto\x12\vmetadata.v1\x1a\x18metadata/v1/record.proto\"\xb4\x04\n" +
+	"\x1ametadata/v1/snapshot.proto\x12\vmetadata.v1\x1a\x18metadata/v1/record.proto\"\x93\x04\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
 	"\n" +
@@ -351,9 +342,8 @@ const file_metadata_v1_snapshot_proto_rawDesc = "" +
 	"\rfeature_level\x18\n" +
 	" \x01(\x05R\ffeatureLevel\x129\n" +
 	"\x05claim\x18\v \x01(\v2\x1e.metadata.v1.ControllerClaimedH\x00R\x05claim\x88\x01\x01\x12 \n" +
-	"\vunconfirmed\x18\f \x01(\bR\vunconfirmed\x12%\n" +
-	"\x0edigest_version\x18\r \x01(\x05R\rdigestVersionB\b\n" +
-	"\x06_claim\">\n" +
+	"\vunconfirmed\x18\f \x01(\bR\vunconfirmedB\b\n" +
+	"\x06_claimJ\x04\b\r\x10\x0e\">\n" +
 	"\rSnapshotChunk\x12-\n" +
 	"\arecords\x18\x01 \x03(\v2\x13.metadata.v1.RecordR\arecords\"]\n" +
 	"\x0fSnapshotTrailer\x122\n" +

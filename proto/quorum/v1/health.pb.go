@@ -269,7 +269,7 @@ func (*ListHealthRequest) Descriptor() ([]byte, []int) {
 	return file_quorum_v1_health_proto_rawDescGZIP(), []int{2}
 }
 
-// ListHealthResponse has the reports, sorted by broker id. Older brokers send none.
+// ListHealthResponse has the reports, sorted by broker id.
 type ListHealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// reports that the node has received since it started.
@@ -420,7 +420,7 @@ type BrokerHealth struct {
 	// missing_internal_topics lists the internal topics that a client has needed, but that lack brokers for their
 	// replication factor.
 	MissingInternalTopics []string `protobuf:"bytes,25,rep,name=missing_internal_topics,json=missingInternalTopics,proto3" json:"missing_internal_topics,omitempty"`
-	// traffic is missing in the report of an older build.
+	// traffic of the broker.
 	Traffic       *BrokerTraffic `protobuf:"bytes,26,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -29,7 +29,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // HealthService has the facts from which `skiff doctor` and `skiff explain` work. Every formatted node serves it, with or
-// without an active controller. No decision of the controller depends on it. Older nodes return UNIMPLEMENTED.
+// without an active controller. No decision of the controller depends on it.
 type HealthServiceClient interface {
 	// ReportHealth stores a broker's report in the node's memory. A broker sends it to every node, so that its last report
 	// outlives both the broker and a controller failover.
@@ -92,7 +92,7 @@ type HealthService_ReadMetadataClient = grpc.ServerStreamingClient[ReadMetadataR
 // for forward compatibility.
 //
 // HealthService has the facts from which `skiff doctor` and `skiff explain` work. Every formatted node serves it, with or
-// without an active controller. No decision of the controller depends on it. Older nodes return UNIMPLEMENTED.
+// without an active controller. No decision of the controller depends on it.
 type HealthServiceServer interface {
 	// ReportHealth stores a broker's report in the node's memory. A broker sends it to every node, so that its last report
 	// outlives both the broker and a controller failover.

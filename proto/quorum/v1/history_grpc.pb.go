@@ -38,7 +38,7 @@ type HistoryServiceClient interface {
 	// node's history.
 	Entries(ctx context.Context, in *EntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[EntriesResponse], error)
 	// ReplayPublic sends a range of the history in the form of MetadataService.FollowPublic: a snapshot at the start and
-	// after each gap, and the entries. Older nodes return UNIMPLEMENTED.
+	// after each gap, and the entries.
 	ReplayPublic(ctx context.Context, in *ReplayPublicRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReplayPublicResponse], error)
 }
 
@@ -119,7 +119,7 @@ type HistoryServiceServer interface {
 	// node's history.
 	Entries(*EntriesRequest, grpc.ServerStreamingServer[EntriesResponse]) error
 	// ReplayPublic sends a range of the history in the form of MetadataService.FollowPublic: a snapshot at the start and
-	// after each gap, and the entries. Older nodes return UNIMPLEMENTED.
+	// after each gap, and the entries.
 	ReplayPublic(*ReplayPublicRequest, grpc.ServerStreamingServer[ReplayPublicResponse]) error
 	mustEmbedUnimplementedHistoryServiceServer()
 }

@@ -147,7 +147,7 @@ type ChangeQuorumRequest struct {
 	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// cause names the client for which a broker forwards the request.
 	Cause *v1.Cause `protobuf:"bytes,7,opt,name=cause,proto3" json:"cause,omitempty"`
-	// forwarded_by is set if a broker forwards the request. Builds below level 3 of skiff.version do not send it.
+	// forwarded_by is set if a broker forwards the request.
 	ForwardedBy   *v11.ForwardingBroker `protobuf:"bytes,8,opt,name=forwarded_by,json=forwardedBy,proto3" json:"forwarded_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

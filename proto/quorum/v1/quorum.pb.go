@@ -226,7 +226,7 @@ type Plan struct {
 	Lineage *v1.LineageID `protobuf:"bytes,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// voters of the quorum, by node id.
 	Voters []*Voter `protobuf:"bytes,4,rep,name=voters,proto3" json:"voters,omitempty"`
-	// level of skiff.version of the first image. It is absent for level 1.
+	// level of skiff.version of the first image.
 	Level int32 `protobuf:"varint,15,opt,name=level,proto3" json:"level,omitempty"`
 	// snapshot is the initial state of a restore. It is absent for init.
 	Snapshot *PlanSnapshot `protobuf:"bytes,5,opt,name=snapshot,proto3,oneof" json:"snapshot,omitempty"`
@@ -537,7 +537,7 @@ type StatusResponse struct {
 	DiskLow bool `protobuf:"varint,24,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
 	// level is the cluster's level of skiff.version, as far as this node has applied it. It is 0 before init.
 	Level int32 `protobuf:"varint,50,opt,name=level,proto3" json:"level,omitempty"`
-	// newest_level is the highest level of skiff.version that the node supports. Builds of level 1 leave it at 0.
+	// newest_level is the highest level of skiff.version that the node supports.
 	NewestLevel int32 `protobuf:"varint,51,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	// build is the node's release, for example "1.4.0".
 	Build string `protobuf:"bytes,52,opt,name=build,proto3" json:"build,omitempty"`
@@ -557,9 +557,7 @@ type StatusResponse struct {
 	NotRegistered string `protobuf:"bytes,58,opt,name=not_registered,json=notRegistered,proto3" json:"not_registered,omitempty"`
 	// observers are the registered brokers, if they were asked for and this node is the active controller.
 	Observers []*Observer `protobuf:"bytes,25,rep,name=observers,proto3" json:"observers,omitempty"`
-	// newest_digest_version is the highest digest version that the node can read. Older builds leave it at 0.
-	NewestDigestVersion int32 `protobuf:"varint,26,opt,name=newest_digest_version,json=newestDigestVersion,proto3" json:"newest_digest_version,omitempty"`
-	// incarnation_id identifies this run of the process (16 bytes). Older builds leave it empty.
+	// incarnation_id identifies this run of the process (16 bytes).
 	IncarnationId []byte `protobuf:"bytes,47,opt,name=incarnation_id,json=incarnationId,proto3" json:"incarnation_id,omitempty"`
 	// second_quorum describes a quorum that was recovered or restored from this one while this one was working.
 	SecondQuorum string `protobuf:"bytes,59,opt,name=second_quorum,json=secondQuorum,proto3" json:"second_quorum,omitempty"`
@@ -860,13 +858,6 @@ func (x *StatusResponse) GetObservers() []*Observer {
 		return x.Observers
 	}
 	return nil
-}
-
-func (x *StatusResponse) GetNewestDigestVersion() int32 {
-	if x != nil {
-		return x.NewestDigestVersion
-	}
-	return 0
 }
 
 func (x *StatusResponse) GetIncarnationId() []byte {
@@ -2033,7 +2024,7 @@ type TLSStatus struct {
 	TrustedCas []string `protobuf:"bytes,5,rep,name=trusted_cas,json=trustedCas,proto3" json:"trusted_cas,omitempty"`
 	// reload_error says why the certificate files on disk are not in use. It is empty if they are.
 	ReloadError string `protobuf:"bytes,6,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"`
-	// certificate that the node presents, in DER. Builds below level 3 of skiff.version do not send it.
+	// certificate that the node presents, in DER.
 	Certificate   []byte `protobuf:"bytes,7,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2261,7 +2252,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xbf\f\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x91\f\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -2303,14 +2294,13 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x0fcopying_history\x18F \x01(\bR\x0ecopyingHistory\x12&\n" +
 	"\x03tls\x18Z \x01(\v2\x14.quorum.v1.TLSStatusR\x03tls\x12%\n" +
 	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
-	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x122\n" +
-	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\x12%\n" +
+	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x12%\n" +
 	"\x0eincarnation_id\x18/ \x01(\fR\rincarnationId\x12#\n" +
 	"\rsecond_quorum\x18; \x01(\tR\fsecondQuorum\x12\x1f\n" +
 	"\vrolled_back\x18< \x01(\tR\n" +
 	"rolledBack\x12\x18\n" +
 	"\ajoining\x18G \x01(\tR\ajoining\x12\x14\n" +
-	"\x05wiped\x18H \x01(\bR\x05wiped\"\xdf\x01\n" +
+	"\x05wiped\x18H \x01(\bR\x05wipedJ\x04\b\x1a\x10\x1b\"\xdf\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +

@@ -67,10 +67,7 @@ func newCluster(s *start, seed uint64) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	level := &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureVersion, Level: fsm.NewestLevel}}}
-	if c.img, _, err = fsm.FoldBatches(img, []*metadatav1.Batch{{Records: []*metadatav1.Record{level}}}, 0); err != nil {
-		return nil, err
-	}
+	c.img = img
 	c.elect()
 	for id := range c.nodes {
 		c.heartbeat(int32(id))
@@ -93,7 +90,7 @@ func newCluster(s *start, seed uint64) (*cluster, error) {
 }
 
 func features() []*metadatav1.Feature {
-	return fsm.FeaturesProto([]fsm.Feature{{Name: fsm.FeatureVersion, Min: fsm.Level1, Max: fsm.NewestLevel}})
+	return fsm.FeaturesProto(fsm.Supported())
 }
 
 // elect starts a new active controller, which has only the image.
