@@ -45,6 +45,8 @@ type Restored struct {
 	Running []int32
 	// Newer describes the newer copies of the metadata that GoBack drops.
 	Newer []string
+	// NotAsked lists the brokers of the snapshot that have not responded and are not witnesses. They may have newer metadata.
+	NotAsked []int32
 }
 
 // ErrRestoration is returned when the inputs of a restore contradict each other.
@@ -68,7 +70,7 @@ func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (
 		f.addAddresses(w.Controllers...)
 	}
 	err = f.run(ctx, r.DryRun)
-	return Restored{Result: f.result, Before: r.Image, After: f.restore.image, Running: f.restore.running, Newer: f.restore.newer}, err
+	return Restored{Result: f.result, Before: r.Image, After: f.restore.image, Running: f.restore.running, Newer: f.restore.newer, NotAsked: f.restore.notAsked}, err
 }
 
 // restoreState is the restore-specific state of a flow.
@@ -80,8 +82,9 @@ type restoreState struct {
 	image    *fsm.Image
 	snapshot *quorumv1.PlanSnapshot
 	// running lists the old quorum's nodes if a majority of them is running.
-	running []int32
-	newer   []string // see Restored.Newer
+	running  []int32
+	newer    []string // see Restored.Newer
+	notAsked []int32  // see Restored.NotAsked
 	// inPlace is true for a recovery, in which voters may be members of the old quorum.
 	inPlace bool
 }

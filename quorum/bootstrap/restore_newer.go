@@ -23,6 +23,12 @@ func (f *flow) refuseIfNewer(ctx context.Context) error {
 	if r == nil || !r.Replace || slices.ContainsFunc(f.voters, f.formatted) {
 		return nil
 	}
+	var down []int32
+	for b := range r.Image.Brokers() {
+		if !slices.Contains(f.brokersRunning, b.ID) {
+			down = append(down, b.ID)
+		}
+	}
 	for deadline := time.Now().Add(BrokerWatch); ; {
 		last := !time.Now().Before(deadline)
 		copies, uptime, err := f.reportedCopies(ctx)
@@ -30,6 +36,7 @@ func (f *flow) refuseIfNewer(ctx context.Context) error {
 			return err
 		}
 		newer, silent := recovery.Newer(r.Image, slices.Concat(r.Witnesses, copies), f.brokersRunning)
+		_, r.notAsked = recovery.Newer(r.Image, slices.Concat(r.Witnesses, copies), down)
 		if last && len(silent) > 0 {
 			newer = append(newer, "these brokers are running, but do not report their metadata to the new voters: "+recovery.JoinIDs(silent))
 		}

@@ -64,7 +64,7 @@ func awaitLogged(t *testing.T, c *harness.Cluster, text string) {
 }
 
 // loseQuorumAfterRaisingRetention returns a cluster whose topics audit and clicks have records that only the brokers'
-// metadata keeps, and the command that restores the older snapshot.
+// metadata keeps, and the command that restores the older snapshot. That snapshot lacks the topic late.
 func loseQuorumAfterRaisingRetention(t *testing.T, o harness.Options) (c *harness.Cluster, command string) {
 	t.Helper()
 	o.Set = []string{"log.retention.check.interval.ms=100"} // the default is five minutes
@@ -75,6 +75,8 @@ func loseQuorumAfterRaisingRetention(t *testing.T, o harness.Options) (c *harnes
 	}
 	file := filepath.Join(c.Dir(), "s.snapshot")
 	save(t, c, file)
+	skiff(t, c, "topic", "create", "late", "--partitions", "1")
+	write(t, c, "late", 100, 0)
 	for _, topic := range topics {
 		skiff(t, c, "topic", "alter", topic, "--config", "retention.ms=-1")
 		c.AwaitAgreement(patience)
@@ -94,6 +96,26 @@ func wantWholeAudit(t *testing.T, c *harness.Cluster) {
 
 func TestRestoreNamesTheWayWithoutLoss(t *testing.T) {
 	c, command := loseQuorumAfterRaisingRetention(t, harness.Options{})
+	brokers := []string{"b1", "b2", "b3"}
+	for _, name := range brokers {
+		c.Kill(name)
+	}
+	const warning = "their disks may have newer metadata"
+	prints(t, c, command+" --dry-run", 0, warning, "skiff quorum recover --voters")
+	prints(t, c, command, 0, warning, "restart the new voters with empty directories", "skiff quorum recover --voters")
+	if err := os.RemoveAll(filepath.Join(c.Dir(), "destroyed")); err != nil {
+		t.Fatal(err)
+	}
+	destroyQuorum(t, c)
+	startEmpty(t, c)
+	for _, name := range brokers {
+		c.StartNode(name)
+	}
+	harness.Eventually(t, patience, "the brokers report to the empty voters", func() error {
+		_, err := c.Skiff("quorum", "recover", "--voters", voters(c), "--dry-run")
+		return err
+	})
+
 	prints(t, c, command+" --dry-run", exit.CodeRefused, "newer metadata")
 	out := prints(t, c, command, exit.CodeRefused, "newer metadata", "--yes-go-back")
 	printed := regexp.MustCompile("`skiff (quorum recover .*?)`").FindStringSubmatch(out)
@@ -103,20 +125,33 @@ func TestRestoreNamesTheWayWithoutLoss(t *testing.T) {
 	prints(t, c, printed[1], 0)
 	prints(t, c, "quorum awaiting --wait", 0)
 	c.AwaitAgreement(patience)
-	prints(t, c, "quorum confirm", 0, "!topic audit")
+	prints(t, c, "quorum confirm", 0, "!topic audit", "!topic late")
 	wantWholeAudit(t, c)
 }
 
 func TestRetentionCanBeRaisedBeforeTheConfirmation(t *testing.T) {
 	c, command := loseQuorumAfterRaisingRetention(t, harness.Options{Controllers: 1, Brokers: 1})
-	prints(t, c, command+" --yes-go-back --dry-run", 0, "newer metadata is dropped: broker 1 has offset")
+	prints(t, c, command+" --yes-go-back --dry-run", 0, "newer metadata is dropped: broker 1 has offset", "!could not be asked")
 	prints(t, c, command+" --yes-go-back", 0, "quorum confirm --dry-run")
 	prints(t, c, "quorum awaiting --wait", 0)
 	c.AwaitAgreement(patience)
 	const cut = ": retention.ms=86400000 (1d) deletes about 1,000 of 1,000 records"
-	prints(t, c, "quorum confirm --dry-run", 0, "topic audit"+cut, "topic clicks"+cut)
+	const late = "topic late is not in the restored metadata: brokers delete these records 24 hours after the confirmation"
+	harness.Eventually(t, patience, "the broker reports its stray", func() error {
+		if list := skiff(t, c, "topic", "undelete", "--list"); !strings.Contains(list, "late") {
+			return fmt.Errorf("the list is %q", list)
+		}
+		return nil
+	})
+	prints(t, c, "quorum confirm --dry-run", 0, "topic audit"+cut, "topic clicks"+cut, late)
 	prints(t, c, "topic alter audit --config retention.ms=-1", 0)
-	prints(t, c, "quorum confirm", 0, "!topic audit", "topic clicks"+cut)
+	out := prints(t, c, "quorum confirm", 0, "!topic audit", "topic clicks"+cut, late)
+	prints(t, c, regexp.MustCompile(`topic undelete --id [\w-]+`).FindString(out), 0)
+	prints(t, c, "quorum awaiting --wait", 0)
+	c.AwaitAgreement(patience)
+	if n := strings.Count(skiff(t, c, "topic", "consume", "late"), "\n"); n != 100 {
+		t.Errorf("topic late has %d records, want 100", n)
+	}
 	awaitLogged(t, c, "partition=clicks-0 first_offset=0 last_offset=999 rule=retention.ms=86400000")
 	wantWholeAudit(t, c)
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -55,14 +57,21 @@ func (f *finder) confirmRestore(cmd *cobra.Command, dryRun, yes bool) error {
 	if err != nil {
 		return err
 	}
-	deletions := []string{}
+	deletions, strays := []string{}, []string{}
 	if !status.Confirmed {
+		held, err := c.ListStrays(ctx, &controllerv1.ListStraysRequest{Context: requestContext("ListStrays")})
+		if err != nil {
+			return advice.QuorumError("list strays", err)
+		}
+		strays = strayRecords(held)
 		deletions = append(append(deletions, f.deletions(ctx, nil)...), lateRecords(status)...)
 	}
 	printWarnings(cmd.ErrOrStderr(), deletions)
 	if len(deletions) > 0 && dryRun {
 		fmt.Fprintln(cmd.ErrOrStderr(), "to keep a topic's records, change its configs before you confirm, for example with `skiff config set topic NAME retention.ms=-1`")
-	} else if len(deletions) > 0 && !yes {
+	}
+	printWarnings(cmd.ErrOrStderr(), strays)
+	if deletions = append(deletions, strays...); len(deletions) > 0 && !dryRun && !yes {
 		if err := confirm(cmd, "confirm the restore, and delete these records?"); err != nil {
 			return err
 		}
@@ -91,6 +100,28 @@ func (f *finder) confirmRestore(cmd *cobra.Command, dryRun, yes bool) error {
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run the restore is confirmed, which cannot be undone")
 	}
 	return output.Print(cmd.OutOrStdout(), f.format, value, table)
+}
+
+// strayRecords names the topics and partitions that only the brokers have. The confirmation starts their retention time.
+func strayRecords(held *controllerv1.ListStraysResponse) (lines []string) {
+	const when = "24 hours after the confirmation (the default of log.stray.retention.ms), or earlier if disk space is low"
+	for _, t := range held.GetTopics() {
+		s := summariseStray(t)
+		what, command := "is not in the restored metadata", "undelete --id "+s.ID // another topic may have had the same name
+		switch {
+		case fsm.IsInternalTopic(s.Name): // see reportInternalTopic
+			continue
+		case s.Known > 0:
+			what, command = "has partitions that are not in the restored metadata", fmt.Sprintf("alter %s --partitions %d", s.Name, s.Partitions)
+		case s.Name == "":
+			command += " --name NAME"
+		}
+		lines = append(lines, fmt.Sprintf("topic %s %s: brokers delete these records %s; to keep them, confirm and then run `skiff topic %s`", cmp.Or(s.Name, s.ID), what, when, command))
+	}
+	if missing := held.GetMissingBrokers(); len(missing) > 0 {
+		lines = append(lines, fmt.Sprintf("brokers %s have not reported, and may have newer topics that they will delete; start them and check `skiff topic undelete --list`", ids(missing)))
+	}
+	return lines
 }
 
 // lateRecords names the replicas that truncate after the confirmation, because a leader was elected without them.

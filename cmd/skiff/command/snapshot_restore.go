@@ -131,8 +131,8 @@ func (r *restoring) run(ctx context.Context, path string) error {
 }
 
 // wayWithoutLoss returns the step that keeps the metadata which is newer than the snapshot.
-func (r *restoring) wayWithoutLoss(refused bootstrap.Restored) string {
-	if len(refused.Running) > 0 {
+func (r *restoring) wayWithoutLoss(found bootstrap.Restored) string {
+	if len(found.Running) > 0 {
 		return "restore a new snapshot of the running quorum"
 	}
 	arguments, orFile := r.voters, ""
@@ -254,6 +254,14 @@ func (r *restoring) report(path string, done bootstrap.Restored) error {
 	}
 	for _, w := range done.Warnings {
 		r.note("warning: " + w)
+	}
+	if len(done.NotAsked) > 0 && len(done.Running) == 0 { // no broker is ahead of a running quorum
+		first := "To keep it, "
+		if !r.dryRun {
+			first = "It is dropped when they join. To keep it, if no broker has joined yet: restart the new voters with empty directories, then "
+		}
+		r.note(fmt.Sprintf("warning: brokers %s could not be asked, and their disks may have newer metadata than the snapshot. %sstart the brokers and %s",
+			ids(done.NotAsked), first, r.wayWithoutLoss(done)))
 	}
 	switch {
 	case done.AlreadyInitialised:
