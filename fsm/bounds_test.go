@@ -85,11 +85,12 @@ func TestMalformedRegistrations(t *testing.T) {
 		"feature twice": registration(func(r *metadatav1.RegisterBroker) {
 			r.Features = append(featuresOf(1), featuresOf(1)...)
 		}),
-		"empty range":     registration(func(r *metadatav1.RegisterBroker) { r.Features = featuresOf(1); r.Features[0].MaxLevel = 0 }),
-		"negative level":  registration(func(r *metadatav1.RegisterBroker) { r.Features = featuresOf(1); r.Features[0].MinLevel = -1 }),
-		"zero directory":  registration(func(r *metadatav1.RegisterBroker) { r.Directories = [][]byte{make([]byte, 16)} }),
-		"short directory": registration(func(r *metadatav1.RegisterBroker) { r.Directories = [][]byte{{1}} }),
-		"strange cordon":  registration(func(r *metadatav1.RegisterBroker) { r.CordonedDirectories = directoriesOf(1) }),
+		"empty range":        registration(func(r *metadatav1.RegisterBroker) { r.Features = featuresOf(1); r.Features[0].MaxLevel = 0 }),
+		"negative level":     registration(func(r *metadatav1.RegisterBroker) { r.Features = featuresOf(1); r.Features[0].MinLevel = -1 }),
+		"zero directory":     registration(func(r *metadatav1.RegisterBroker) { r.Directories = [][]byte{make([]byte, 16)} }),
+		"short directory":    registration(func(r *metadatav1.RegisterBroker) { r.Directories = [][]byte{{1}} }),
+		"strange unwritable": registration(func(r *metadatav1.RegisterBroker) { r.UnwritableDirectories = directoriesOf(1) }),
+		"strange cordon":     registration(func(r *metadatav1.RegisterBroker) { r.CordonedDirectories = directoriesOf(1) }),
 		"cordon twice": registration(func(r *metadatav1.RegisterBroker) {
 			r.Directories, r.CordonedDirectories = directoriesOf(2), append(directoriesOf(1), directoriesOf(1)...)
 		}),

@@ -79,6 +79,8 @@ type Broker struct {
 	Directories []UUID
 	// CordonedDirectories get no new replicas (KIP-1066). Invariant: a duplicate-free subset of Directories.
 	CordonedDirectories []UUID
+	// UnwritableDirectories are full or hang (ADR 0086). Invariant: a duplicate-free subset of Directories.
+	UnwritableDirectories []UUID
 	// Hold is set by an operator to drain or fence the broker, and survives broker restarts (ADR 0034). Invariant:
 	// BROKER_HOLD_FENCED implies Fenced.
 	Hold metadatav1.BrokerHold
@@ -108,6 +110,8 @@ func (b *Broker) Record() *metadatav1.RegisterBroker {
 		Directories:          uuidBytes(b.Directories),
 		CordonedDirectories:  uuidBytes(b.CordonedDirectories),
 		Hold:                 b.Hold,
+
+		UnwritableDirectories: uuidBytes(b.UnwritableDirectories),
 	}
 	if b.HasRack {
 		rack := b.Rack
@@ -149,7 +153,10 @@ func brokerFromRecord(r *metadatav1.RegisterBroker) (*Broker, error) {
 	if b.CordonedDirectories, err = directoriesFromProto(r.GetCordonedDirectories()); err != nil {
 		return nil, fmt.Errorf("cordoned: %w", err)
 	}
-	return b, b.checkCordonsAndHold()
+	if b.UnwritableDirectories, err = directoriesFromProto(r.GetUnwritableDirectories()); err != nil {
+		return nil, fmt.Errorf("unwritable: %w", err)
+	}
+	return b, b.checkRestrictions()
 }
 
 // directoriesFromProto converts a list of log directory ids. It rejects zero and duplicate ids.

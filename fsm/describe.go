@@ -128,6 +128,9 @@ func describeCordonsAndHold(b *Broker) string {
 	if len(b.CordonedDirectories) > 0 {
 		text += fmt.Sprintf(" directories %v cordoned %v", b.Directories, b.CordonedDirectories)
 	}
+	if len(b.UnwritableDirectories) > 0 {
+		text += fmt.Sprintf(" unwritable %v", b.UnwritableDirectories)
+	}
 	return text
 }
 

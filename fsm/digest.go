@@ -174,6 +174,7 @@ func (b *Broker) sum() sum {
 	c = c.uuids(b.Directories)
 	c = c.uuids(b.CordonedDirectories)
 	c = c.int32(int32(b.Hold))
+	c = c.uuids(b.UnwritableDirectories)
 	return c.sum()
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -17,6 +18,10 @@ var (
 	// MigratingDirectory is Kafka's value for a replica that is older than directory ids. It is treated as unassigned.
 	MigratingDirectory = UUID{15: 2}
 )
+
+// UnwritableGrace is how long the replicas in an unwritable directory stay in their ISRs. Disks often fill up or stall
+// together, and the other brokers need about 7 s to notice and report that.
+const UnwritableGrace = 10 * time.Second
 
 // Drained reports whether an operator has drained the broker. It then leads a partition only if no other replica can.
 func (b *Broker) Drained() bool { return b.Hold == metadatav1.BrokerHold_BROKER_HOLD_DRAINED }
@@ -46,6 +51,13 @@ func (b *Broker) Online(directory UUID) bool {
 	return slices.Contains(b.Directories, directory)
 }
 
+// Unwritable reports whether the broker has reported the directory as full or hung. An unassigned replica is unwritable
+// only if all directories are.
+func (b *Broker) Unwritable(directory UUID) bool {
+	n := len(b.UnwritableDirectories)
+	return n > 0 && (n == len(b.Directories) || slices.Contains(b.UnwritableDirectories, directory))
+}
+
 // OnlyDirectory returns the directory of a broker that has exactly one, else UnassignedDirectory.
 func (b *Broker) OnlyDirectory() UUID {
 	if len(b.Directories) != 1 {
@@ -63,12 +75,10 @@ func (p *Partition) DirectoryOf(broker int32) UUID {
 	return UnassignedDirectory
 }
 
-// checkCordonsAndHold checks the invariants of CordonedDirectories and Hold.
-func (b *Broker) checkCordonsAndHold() error {
-	for i, u := range b.CordonedDirectories {
-		if !slices.Contains(b.Directories, u) || slices.Contains(b.CordonedDirectories[:i], u) {
-			return fmt.Errorf("cordoned directory %s is not in the broker's directories %v or is listed twice", u, b.Directories)
-		}
+// checkRestrictions checks the invariants of CordonedDirectories, UnwritableDirectories and Hold.
+func (b *Broker) checkRestrictions() error {
+	if err := errors.Join(b.checkSubset("cordoned", b.CordonedDirectories), b.checkSubset("unwritable", b.UnwritableDirectories)); err != nil {
+		return err
 	}
 	switch b.Hold {
 	case metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED, metadatav1.BrokerHold_BROKER_HOLD_DRAINED:
@@ -78,6 +88,15 @@ func (b *Broker) checkCordonsAndHold() error {
 		}
 	default:
 		return fmt.Errorf("hold %d is unknown", b.Hold)
+	}
+	return nil
+}
+
+func (b *Broker) checkSubset(kind string, directories []UUID) error {
+	for i, u := range directories {
+		if !slices.Contains(b.Directories, u) || slices.Contains(directories[:i], u) {
+			return fmt.Errorf("%s directory %s is not in the broker's directories %v or is listed twice", kind, u, b.Directories)
+		}
 	}
 	return nil
 }

@@ -77,7 +77,8 @@ func (f *fold) brokerRegistrationChange(r *metadatav1.BrokerRegistrationChange) 
 }
 
 func changesBroker(r *metadatav1.BrokerRegistrationChange) bool {
-	return r.Fenced != nil || r.InControlledShutdown != nil || r.Directories != nil || r.CordonedDirectories != nil || r.Hold != nil
+	return r.Fenced != nil || r.InControlledShutdown != nil || r.Directories != nil || r.CordonedDirectories != nil ||
+		r.UnwritableDirectories != nil || r.Hold != nil
 }
 
 // applyDirectoriesAndHold copies the directories, cordons and hold that r sets. b must be a private copy.
@@ -85,7 +86,11 @@ func (b *Broker) applyDirectoriesAndHold(r *metadatav1.BrokerRegistrationChange)
 	for _, l := range []struct {
 		to   *[]UUID
 		from *metadatav1.DirectoryIDs
-	}{{&b.Directories, r.GetDirectories()}, {&b.CordonedDirectories, r.GetCordonedDirectories()}} {
+	}{
+		{&b.Directories, r.GetDirectories()},
+		{&b.CordonedDirectories, r.GetCordonedDirectories()},
+		{&b.UnwritableDirectories, r.GetUnwritableDirectories()},
+	} {
 		if l.from == nil {
 			continue
 		}
@@ -98,7 +103,7 @@ func (b *Broker) applyDirectoriesAndHold(r *metadatav1.BrokerRegistrationChange)
 	if r.Hold != nil {
 		b.Hold = r.GetHold()
 	}
-	return b.checkCordonsAndHold()
+	return b.checkRestrictions()
 }
 
 // registered returns a broker's registration, or an error if its epoch is not the given one (I19).

@@ -126,6 +126,7 @@ func (h *history) restrain(b *Broker) record {
 		n := 1 + h.IntN(3)
 		c.Directories = &metadatav1.DirectoryIDs{Uuids: directoriesOf(n)}
 		c.CordonedDirectories = &metadatav1.DirectoryIDs{Uuids: directoriesOf(h.IntN(n + 1))}
+		c.UnwritableDirectories = &metadatav1.DirectoryIDs{Uuids: directoriesOf(n - 1)}
 	}
 	return &metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: c}}
 }

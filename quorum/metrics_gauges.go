@@ -60,6 +60,7 @@ func newGauges(n *Node) *gauges {
 	g.add(kafka+"preferredreplicaimbalancecount", "Partitions not led by their first replica.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumImbalanced()) }))
 	g.add(kafka+"activebrokercount", "Brokers that are not fenced.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumBrokers() - fencedBrokers(i)) }))
 	g.add(kafka+"fencedbrokercount", "Brokers that are fenced.", imageValue(func(i *fsm.Image) float64 { return float64(fencedBrokers(i)) }))
+	g.add("skiff_unwritable_brokers", "Unfenced brokers that report a full or hung log directory.", imageValue(unwritableBrokers))
 	return g
 }
 
@@ -117,6 +118,15 @@ func imageValue(read func(*fsm.Image) float64) func(*Node, Status) float64 {
 		}
 		return read(s.Image)
 	}
+}
+
+func unwritableBrokers(img *fsm.Image) (n float64) {
+	for b := range img.Brokers() {
+		if !b.Fenced && len(b.UnwritableDirectories) > 0 {
+			n++
+		}
+	}
+	return n
 }
 
 func fencedBrokers(img *fsm.Image) (fenced int) {

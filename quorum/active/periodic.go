@@ -29,12 +29,16 @@ type periodicTask struct {
 // balancePause spaces out runs of preferred leader elections, so that clients can keep up with the leader changes.
 const balancePause = time.Second
 
+// unwritableInterval is how often the controller looks for ISR members that cannot write.
+const unwritableInterval = time.Second
+
 func newPeriodicTasks(cfg Config) []*periodicTask {
 	return []*periodicTask{
 		{kind: "ExpireSessions", every: cfg.tick(), decide: withoutRequest(controller.ExpireSessions)},
 		{kind: "BalanceLeaders", every: cfg.BalanceInterval, continueAfter: balancePause, decide: withoutRequest(controller.BalanceLeaders)},
 		// The last controller may have stopped half-way through a fencing that takes several entries.
 		{kind: "ElectLeaderless", every: cfg.ElectInterval, runAtClaim: true, decide: withoutRequest(controller.ElectLeaderless)},
+		{kind: "RemoveUnwritable", every: unwritableInterval, decide: withoutRequest(controller.RemoveUnwritable)},
 		{kind: "RemoveExpiredTokens", every: cfg.TokenCheckInterval, decide: withoutRequest(controller.RemoveExpiredTokens)},
 	}
 }

@@ -25,7 +25,7 @@ func AlterPartitions(img *fsm.Image, env *Env, req *controllerv1.AlterPartitions
 	if len(req.GetDamaged()) > 0 {
 		return env.demoteDamaged(img, b.ID, req.GetDamaged())
 	}
-	v := newView(img)
+	v, offered := newView(img), false
 	var records []*metadatav1.Record
 	reply := &controllerv1.AlterPartitionsResponse{}
 	for _, item := range req.GetPartitions() {
@@ -33,10 +33,15 @@ func AlterPartitions(img *fsm.Image, env *Env, req *controllerv1.AlterPartitions
 		reply.Partitions = append(reply.Partitions, result)
 		if rec != nil {
 			records = append(records, changeRecord(rec))
+			offered = offered || item.GetOfferLeadership()
 		}
 	}
+	why := alterReason(img, b.ID, records)
+	if offered {
+		why = reason("leadership_offered", "broker %d gave up leading, because no in-sync follower fetched from it", b.ID)
+	}
 	// Partitions are independent of each other, so the request may span batches.
-	return Decision[*controllerv1.AlterPartitionsResponse]{Batches: env.batches(img, alterReason(img, b.ID, records), records), Reply: reply}
+	return Decision[*controllerv1.AlterPartitionsResponse]{Batches: env.batches(img, why, records), Reply: reply}
 }
 
 func alterReason(img *fsm.Image, leader int32, records []*metadatav1.Record) *metadatav1.Reason {
@@ -96,10 +101,15 @@ func (e *Env) alterPartition(v *view, sender int32, item *controllerv1.AlterPart
 	c.isr = memberIDs(item.GetNewIsr())
 	c.recovering = item.GetRecovering()
 	c.election = e.automatic(v.img, topic)
+	if item.GetOfferLeadership() {
+		if accepted, ok := e.continueWithout(v.img, id, was, sender); ok {
+			c = accepted
+		}
+	}
 	rec := c.record()
 	now := after(was, rec)
 	v.changed[id] = now
-	if now.Leader != sender { // the change completed a reassignment that removes the leader
+	if now.Leader != sender { // an accepted offer, or the end of a reassignment that removes the leader
 		result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED,
 			"the ISR change succeeded and moved leadership from broker %d to %d", sender, now.Leader)
 		return result, rec

@@ -64,17 +64,15 @@ func among(directories []fsm.UUID, named [][]byte) []fsm.UUID {
 	return list
 }
 
-// reportsDirectoryChange reports whether a heartbeat has newly failed directories, or a different set of cordoned ones.
+// reportsDirectoryChange reports whether a heartbeat has newly failed directories, or a different set of cordoned or
+// unwritable ones.
 func reportsDirectoryChange(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
-	if len(req.GetOfflineDirectories())+len(req.GetCordonedDirectories())+len(b.CordonedDirectories) == 0 {
-		return false // nearly every heartbeat
-	}
-	return len(failedDirectories(b, req.GetOfflineDirectories())) > 0 ||
+	return len(failedDirectories(b, req.GetOfflineDirectories())) > 0 || reportsUnwritableChange(b, req) ||
 		!slices.Equal(among(b.Directories, req.GetCordonedDirectories()), b.CordonedDirectories)
 }
 
-// updateDirectories records failed (KIP-858) and cordoned (KIP-1066) directories. Partition changes come first and the
-// registration last, so the next heartbeat completes an interrupted decision. A broker with no directory left stays
+// updateDirectories records failed (KIP-858), cordoned (KIP-1066) and unwritable directories. Partition changes come first
+// and the registration last, so the next heartbeat completes an interrupted decision. A broker with no directory left stays
 // fenced until it registers again.
 func (e *Env) updateDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	failed := failedDirectories(b, req.GetOfflineDirectories())
@@ -87,21 +85,30 @@ func (e *Env) updateDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1
 		change.CordonedDirectories = directoryIDs(cordoned)
 	}
 	d := Decision[*controllerv1.SessionResponse]{Reply: &controllerv1.SessionResponse{IsFenced: b.Fenced}}
+	if unwritable := among(online, req.GetUnwritableDirectories()); !slices.Equal(unwritable, b.UnwritableDirectories) {
+		now := e.Now
+		change.UnwritableDirectories = directoryIDs(unwritable)
+		d.Update = func(s *SoftState) { s.Liveness.noteDisksChanged(b.ID, now) }
+	}
 	records := e.leaveDirectories(img, b, failed)
 	if len(online) == 0 && len(failed) > 0 && !b.Fenced {
 		change.Fenced = proto.Bool(true)
 		d.Update, d.Reply.IsFenced = afterFencing(b.ID, false), true
 	}
-	d.Batches = e.batches(img, directoryReason(b, failed, online), append(records, registrationChange(change)))
+	d.Batches = e.batches(img, directoryReason(b, failed, change), append(records, registrationChange(change)))
 	return d
 }
 
-func directoryReason(b *fsm.Broker, failed, online []fsm.UUID) *metadatav1.Reason {
-	switch {
-	case len(failed) > 0 && len(online) == 0:
+func directoryReason(b *fsm.Broker, failed []fsm.UUID, change *metadatav1.BrokerRegistrationChange) *metadatav1.Reason {
+	switch unwritable := uuidsOf(change.GetUnwritableDirectories().GetUuids()); {
+	case len(failed) > 0 && len(failed) == len(b.Directories):
 		return reason("directory_failed", "all log directories of broker %d failed (last: %s)", b.ID, directoryNames(failed))
 	case len(failed) > 0:
 		return reason("directory_failed", "log directory %s of broker %d failed", directoryNames(failed), b.ID)
+	case len(unwritable) > 0:
+		return reason("directory_unwritable", "log directory %s of broker %d is full or hangs", directoryNames(unwritable), b.ID)
+	case change.UnwritableDirectories != nil:
+		return reason("directory_writable", "broker %d can write to its log directories again", b.ID)
 	}
 	return reason("directory_cordoned", "broker %d changed its cordoned log directories", b.ID)
 }

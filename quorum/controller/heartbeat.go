@@ -95,6 +95,7 @@ func Heartbeat(img *fsm.Image, env *Env, req *controllerv1.SessionRequest) Decis
 	}
 	d := env.heartbeat(img, b, req)
 	d.Reply.Sequence, d.Reply.IsCaughtUp, d.Reply.ControllerEpoch = req.GetSequence(), isCaughtUp(b, req), img.ControllerEpoch()
+	d.Reply.MayBeReplaced = mayBeReplaced(img, b)
 	return d
 }
 

@@ -73,6 +73,8 @@ type contact struct {
 	// shutdownOffset is the metadata offset that all active brokers must apply before this broker may stop. It is
 	// unknownOffset outside a controlled shutdown.
 	shutdownOffset int64
+	// disksChanged is when this controller last recorded a change of the broker's unwritable directories, or zero.
+	disksChanged time.Time
 }
 
 // NewLiveness returns a Liveness without sessions.

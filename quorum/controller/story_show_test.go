@@ -146,6 +146,9 @@ func registrationChangeText(c *metadatav1.BrokerRegistrationChange) string {
 	if c.CordonedDirectories != nil {
 		said = append(said, "cordoned "+directoriesText(uuidsOf(c.GetCordonedDirectories().GetUuids())))
 	}
+	if c.UnwritableDirectories != nil {
+		said = append(said, "unwritable "+directoriesText(uuidsOf(c.GetUnwritableDirectories().GetUuids())))
+	}
 	if c.Hold != nil {
 		said = append(said, holdText(c.GetHold()))
 	}

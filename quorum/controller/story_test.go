@@ -105,7 +105,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"awaiting": w.cmdAwaiting, "confirm": w.cmdConfirm, "strays": w.cmdStrays, "undelete": w.cmdUndelete,
 		"alter-config": w.cmdAlterConfig, "grow": w.cmdGrow, "reassign": w.cmdReassign, "quota": w.cmdQuota, "feature": w.cmdFeature,
 		"assign-replicas": w.cmdAssignReplicas, "hold": w.cmdHold, "show": w.cmdShow,
-		"elect-longest": w.cmdElectLongest, "diagnose": w.cmdDiagnose,
+		"elect-longest": w.cmdElectLongest, "diagnose": w.cmdDiagnose, "remove-unwritable": w.cmdRemoveUnwritable,
 		"usage": w.cmdUsage, "describe-usage": w.cmdDescribeUsage,
 	}
 	maps.Copy(commands, w.securityCommands())

@@ -152,7 +152,7 @@ func (w *world) cmdConfig(d *datadriven.TestData) string {
 func (w *world) cmdAlter(d *datadriven.TestData) string {
 	o := w.options(d)
 	name, index := w.partition(d.CmdArgs[0].Key)
-	item := &controllerv1.AlterPartition{TopicId: w.topicID(name), PartitionId: index, Recovering: o.has("recovering")}
+	item := &controllerv1.AlterPartition{TopicId: w.topicID(name), PartitionId: index, Recovering: o.has("recovering"), OfferLeadership: o.has("offer")}
 	var was fsm.Partition
 	if t, ok := w.img.TopicByName(name); ok {
 		was, _ = t.Partition(index)
@@ -263,6 +263,10 @@ func (w *world) cmdElect(d *datadriven.TestData) string {
 
 func (w *world) cmdBalance(*datadriven.TestData) string {
 	return commit(w, BalanceLeaders(w.img, w.env), moreText)
+}
+
+func (w *world) cmdRemoveUnwritable(*datadriven.TestData) string {
+	return commit(w, RemoveUnwritable(w.img, w.env), moreText)
 }
 
 func (w *world) cmdElectLeaderless(*datadriven.TestData) string {

@@ -180,6 +180,9 @@ func formatBroker(b *fsm.Broker) string {
 	if n := len(b.CordonedDirectories); n > 0 {
 		state += fmt.Sprintf(", %d of them cordoned", n)
 	}
+	if len(b.UnwritableDirectories) > 0 {
+		state += ", cannot write"
+	}
 	return fmt.Sprintf("broker epoch %d, %s", b.Epoch, state)
 }
 

@@ -729,6 +729,8 @@ type SessionRequest struct {
 	// offline_directories lists the failed log directories (16 bytes each). The broker repeats them until its
 	// registration no longer has them.
 	OfflineDirectories [][]byte `protobuf:"bytes,8,rep,name=offline_directories,json=offlineDirectories,proto3" json:"offline_directories,omitempty"`
+	// unwritable_directories is the complete list of online directories that are full or hang.
+	UnwritableDirectories [][]byte `protobuf:"bytes,12,rep,name=unwritable_directories,json=unwritableDirectories,proto3" json:"unwritable_directories,omitempty"`
 	// cordoned_directories is the complete list of directories that accept no new replicas.
 	CordonedDirectories [][]byte `protobuf:"bytes,9,rep,name=cordoned_directories,json=cordonedDirectories,proto3" json:"cordoned_directories,omitempty"`
 	// clock_ahead_ms is how far the broker's wall clock is at least ahead of this controller's, or behind if it is
@@ -827,6 +829,13 @@ func (x *SessionRequest) GetOfflineDirectories() [][]byte {
 	return nil
 }
 
+func (x *SessionRequest) GetUnwritableDirectories() [][]byte {
+	if x != nil {
+		return x.UnwritableDirectories
+	}
+	return nil
+}
+
 func (x *SessionRequest) GetCordonedDirectories() [][]byte {
 	if x != nil {
 		return x.CordonedDirectories
@@ -861,6 +870,9 @@ type SessionResponse struct {
 	IsFenced bool `protobuf:"varint,4,opt,name=is_fenced,json=isFenced,proto3" json:"is_fenced,omitempty"`
 	// should_shut_down means that the controlled shutdown is complete.
 	ShouldShutDown bool `protobuf:"varint,5,opt,name=should_shut_down,json=shouldShutDown,proto3" json:"should_shut_down,omitempty"`
+	// may_be_replaced means that the broker has an unwritable directory, and another active broker can write. The controller
+	// may then move its leaderships without fencing it.
+	MayBeReplaced bool `protobuf:"varint,12,opt,name=may_be_replaced,json=mayBeReplaced,proto3" json:"may_be_replaced,omitempty"`
 	// controller_epoch of the controller that answers.
 	ControllerEpoch int64 `protobuf:"varint,6,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
 	// metadata_offset that the controller has applied.
@@ -934,6 +946,13 @@ func (x *SessionResponse) GetIsFenced() bool {
 func (x *SessionResponse) GetShouldShutDown() bool {
 	if x != nil {
 		return x.ShouldShutDown
+	}
+	return false
+}
+
+func (x *SessionResponse) GetMayBeReplaced() bool {
+	if x != nil {
+		return x.MayBeReplaced
 	}
 	return false
 }
@@ -1144,9 +1163,12 @@ type AlterPartition struct {
 	// new_isr in the order to write.
 	NewIsr []*ISRMember `protobuf:"bytes,5,rep,name=new_isr,json=newIsr,proto3" json:"new_isr,omitempty"`
 	// recovering is the new leader recovery state.
-	Recovering    bool `protobuf:"varint,6,opt,name=recovering,proto3" json:"recovering,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Recovering bool `protobuf:"varint,6,opt,name=recovering,proto3" json:"recovering,omitempty"`
+	// offer_leadership asks the controller to elect another ISR member, and to remove the sender from the ISR. The
+	// controller ignores it if too few members could continue.
+	OfferLeadership bool `protobuf:"varint,7,opt,name=offer_leadership,json=offerLeadership,proto3" json:"offer_leadership,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AlterPartition) Reset() {
@@ -1217,6 +1239,13 @@ func (x *AlterPartition) GetNewIsr() []*ISRMember {
 func (x *AlterPartition) GetRecovering() bool {
 	if x != nil {
 		return x.Recovering
+	}
+	return false
+}
+
+func (x *AlterPartition) GetOfferLeadership() bool {
+	if x != nil {
+		return x.OfferLeadership
 	}
 	return false
 }
@@ -1872,7 +1901,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
-	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\xac\x03\n" +
+	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\xe3\x03\n" +
 	"\x0eSessionRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12'\n" +
@@ -1882,18 +1911,20 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x0ewant_shut_down\x18\x05 \x01(\bR\fwantShutDown\x12\x18\n" +
 	"\agoodbye\x18\x06 \x01(\bR\agoodbye\x12\x1a\n" +
 	"\bsequence\x18\a \x01(\x03R\bsequence\x12/\n" +
-	"\x13offline_directories\x18\b \x03(\fR\x12offlineDirectories\x121\n" +
+	"\x13offline_directories\x18\b \x03(\fR\x12offlineDirectories\x125\n" +
+	"\x16unwritable_directories\x18\f \x03(\fR\x15unwritableDirectories\x121\n" +
 	"\x14cordoned_directories\x18\t \x03(\fR\x13cordonedDirectories\x12$\n" +
 	"\x0eclock_ahead_ms\x18\n" +
 	" \x01(\x12R\fclockAheadMs\x12,\n" +
-	"\x12session_timeout_ms\x18\v \x01(\x03R\x10sessionTimeoutMs\"\xdd\x02\n" +
+	"\x12session_timeout_ms\x18\v \x01(\x03R\x10sessionTimeoutMs\"\x85\x03\n" +
 	"\x0fSessionResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x03R\bsequence\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12 \n" +
 	"\fis_caught_up\x18\x03 \x01(\bR\n" +
 	"isCaughtUp\x12\x1b\n" +
 	"\tis_fenced\x18\x04 \x01(\bR\bisFenced\x12(\n" +
-	"\x10should_shut_down\x18\x05 \x01(\bR\x0eshouldShutDown\x12)\n" +
+	"\x10should_shut_down\x18\x05 \x01(\bR\x0eshouldShutDown\x12&\n" +
+	"\x0fmay_be_replaced\x18\f \x01(\bR\rmayBeReplaced\x12)\n" +
 	"\x10controller_epoch\x18\x06 \x01(\x03R\x0fcontrollerEpoch\x12'\n" +
 	"\x0fmetadata_offset\x18\a \x01(\x03R\x0emetadataOffset\x12\x17\n" +
 	"\atime_ms\x18\b \x01(\x03R\x06timeMs\x12,\n" +
@@ -1913,7 +1944,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x06repair\x18\x05 \x01(\bR\x06repair\x12\x1e\n" +
 	"\n" +
 	"successors\x18\x06 \x03(\x05R\n" +
-	"successors\"\xed\x01\n" +
+	"successors\"\x98\x02\n" +
 	"\x0eAlterPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12!\n" +
@@ -1922,7 +1953,8 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\anew_isr\x18\x05 \x03(\v2\x18.controller.v1.ISRMemberR\x06newIsr\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x06 \x01(\bR\n" +
-	"recovering\"K\n" +
+	"recovering\x12)\n" +
+	"\x10offer_leadership\x18\a \x01(\bR\x0fofferLeadership\"K\n" +
 	"\tISRMember\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\"\x87\x01\n" +

@@ -1817,9 +1817,11 @@ type RegisterBroker struct {
 	// cordoned_directories lists the directories that accept no new replicas (KIP-1066).
 	CordonedDirectories [][]byte `protobuf:"bytes,10,rep,name=cordoned_directories,json=cordonedDirectories,proto3" json:"cordoned_directories,omitempty"`
 	// hold is set by an operator and survives broker restarts.
-	Hold          BrokerHold `protobuf:"varint,11,opt,name=hold,proto3,enum=metadata.v1.BrokerHold" json:"hold,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Hold BrokerHold `protobuf:"varint,11,opt,name=hold,proto3,enum=metadata.v1.BrokerHold" json:"hold,omitempty"`
+	// unwritable_directories lists the online directories that are full or hang.
+	UnwritableDirectories [][]byte `protobuf:"bytes,12,rep,name=unwritable_directories,json=unwritableDirectories,proto3" json:"unwritable_directories,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *RegisterBroker) Reset() {
@@ -1929,6 +1931,13 @@ func (x *RegisterBroker) GetHold() BrokerHold {
 	return BrokerHold_BROKER_HOLD_UNSPECIFIED
 }
 
+func (x *RegisterBroker) GetUnwritableDirectories() [][]byte {
+	if x != nil {
+		return x.UnwritableDirectories
+	}
+	return nil
+}
+
 // UnregisterBroker removes a broker's registration (Kafka's UnregisterBrokerRecord).
 type UnregisterBroker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2000,9 +2009,11 @@ type BrokerRegistrationChange struct {
 	// cordoned_directories lists the directories that accept no new replicas.
 	CordonedDirectories *DirectoryIDs `protobuf:"bytes,6,opt,name=cordoned_directories,json=cordonedDirectories,proto3,oneof" json:"cordoned_directories,omitempty"`
 	// hold is the new hold.
-	Hold          *BrokerHold `protobuf:"varint,7,opt,name=hold,proto3,enum=metadata.v1.BrokerHold,oneof" json:"hold,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Hold *BrokerHold `protobuf:"varint,7,opt,name=hold,proto3,enum=metadata.v1.BrokerHold,oneof" json:"hold,omitempty"`
+	// unwritable_directories lists the online directories that are full or hang.
+	UnwritableDirectories *DirectoryIDs `protobuf:"bytes,8,opt,name=unwritable_directories,json=unwritableDirectories,proto3,oneof" json:"unwritable_directories,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *BrokerRegistrationChange) Reset() {
@@ -2082,6 +2093,13 @@ func (x *BrokerRegistrationChange) GetHold() BrokerHold {
 		return *x.Hold
 	}
 	return BrokerHold_BROKER_HOLD_UNSPECIFIED
+}
+
+func (x *BrokerRegistrationChange) GetUnwritableDirectories() *DirectoryIDs {
+	if x != nil {
+		return x.UnwritableDirectories
+	}
+	return nil
 }
 
 // Config sets or removes one config key (Kafka's ConfigRecord).
@@ -3882,7 +3900,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\aFeature\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tmin_level\x18\x02 \x01(\x05R\bminLevel\x12\x1b\n" +
-	"\tmax_level\x18\x03 \x01(\x05R\bmaxLevel\"\xd0\x03\n" +
+	"\tmax_level\x18\x03 \x01(\x05R\bmaxLevel\"\x87\x04\n" +
 	"\x0eRegisterBroker\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12%\n" +
 	"\x0eincarnation_id\x18\x02 \x01(\fR\rincarnationId\x12!\n" +
@@ -3895,11 +3913,12 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\vdirectories\x18\t \x03(\fR\vdirectories\x121\n" +
 	"\x14cordoned_directories\x18\n" +
 	" \x03(\fR\x13cordonedDirectories\x12+\n" +
-	"\x04hold\x18\v \x01(\x0e2\x17.metadata.v1.BrokerHoldR\x04holdB\a\n" +
+	"\x04hold\x18\v \x01(\x0e2\x17.metadata.v1.BrokerHoldR\x04hold\x125\n" +
+	"\x16unwritable_directories\x18\f \x03(\fR\x15unwritableDirectoriesB\a\n" +
 	"\x05_rack\"R\n" +
 	"\x10UnregisterBroker\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
-	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\"\xd1\x03\n" +
+	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\"\xc3\x04\n" +
 	"\x18BrokerRegistrationChange\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12\x1b\n" +
@@ -3907,12 +3926,14 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x16in_controlled_shutdown\x18\x04 \x01(\bH\x01R\x14inControlledShutdown\x88\x01\x01\x12@\n" +
 	"\vdirectories\x18\x05 \x01(\v2\x19.metadata.v1.DirectoryIDsH\x02R\vdirectories\x88\x01\x01\x12Q\n" +
 	"\x14cordoned_directories\x18\x06 \x01(\v2\x19.metadata.v1.DirectoryIDsH\x03R\x13cordonedDirectories\x88\x01\x01\x120\n" +
-	"\x04hold\x18\a \x01(\x0e2\x17.metadata.v1.BrokerHoldH\x04R\x04hold\x88\x01\x01B\t\n" +
+	"\x04hold\x18\a \x01(\x0e2\x17.metadata.v1.BrokerHoldH\x04R\x04hold\x88\x01\x01\x12U\n" +
+	"\x16unwritable_directories\x18\b \x01(\v2\x19.metadata.v1.DirectoryIDsH\x05R\x15unwritableDirectories\x88\x01\x01B\t\n" +
 	"\a_fencedB\x19\n" +
 	"\x17_in_controlled_shutdownB\x0e\n" +
 	"\f_directoriesB\x17\n" +
 	"\x15_cordoned_directoriesB\a\n" +
-	"\x05_hold\"\xaa\x01\n" +
+	"\x05_holdB\x19\n" +
+	"\x17_unwritable_directories\"\xaa\x01\n" +
 	"\x06Config\x12D\n" +
 	"\rresource_type\x18\x01 \x01(\x0e2\x1f.metadata.v1.ConfigResourceTypeR\fresourceType\x12#\n" +
 	"\rresource_name\x18\x02 \x01(\tR\fresourceName\x12\x10\n" +
@@ -4164,20 +4185,21 @@ var file_metadata_v1_record_proto_depIdxs = []int32{
 	11, // 43: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
 	11, // 44: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
 	0,  // 45: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
-	1,  // 46: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
-	16, // 47: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
-	17, // 48: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
-	3,  // 49: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
-	4,  // 50: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
-	29, // 51: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
-	33, // 52: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
-	37, // 53: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
-	2,  // 54: metadata.v1.BalanceMark.kind:type_name -> metadata.v1.MarkKind
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	11, // 46: metadata.v1.BrokerRegistrationChange.unwritable_directories:type_name -> metadata.v1.DirectoryIDs
+	1,  // 47: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
+	16, // 48: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
+	17, // 49: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
+	3,  // 50: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
+	4,  // 51: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
+	29, // 52: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
+	33, // 53: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
+	37, // 54: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
+	2,  // 55: metadata.v1.BalanceMark.kind:type_name -> metadata.v1.MarkKind
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_metadata_v1_record_proto_init() }
