@@ -63,6 +63,7 @@ type Broker struct {
 	reports    *reporter
 	assigner   *assigner
 	witness    witness
+	diskFaults diskFaults
 	// exitError is the error that stops the process, or nil.
 	exitError atomic.Pointer[error]
 	// openTransactions is the last sample of watchTransactions, or nil.
@@ -309,7 +310,7 @@ func (b *Broker) newSession() *session {
 			b.warnOnError("cannot write the boot mark; a crash will be treated as a power failure",
 				b.changeIdentity(func() error { return b.directories.markBoots(b.cfg.BootID, brokerEpoch) }))
 		},
-		renewed: func(h replica.Heartbeat) { b.replicas.RenewLease(h) },
+		renewed: func(h replica.Heartbeat) { b.replicas.RenewLease(h) }, unwritable: b.unwritable, answered: b.checkOutdated,
 		epochChanged: func() {
 			b.reports.nudge()
 			b.assigner.nudge()

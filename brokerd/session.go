@@ -56,6 +56,9 @@ type session struct {
 	controllerEpoch func() int64
 	// outages returns the offline and the cordoned directories.
 	outages func() (offline, cordoned [][]byte)
+	// unwritable returns the full and hung directories. answered gets each successful response. Neither may block.
+	unwritable func() [][]byte
+	answered   func(*controllerv1.SessionResponse)
 	// registered is called after each registration, before the first heartbeat.
 	registered func(brokerEpoch int64)
 	// renewed is called after successful heartbeats. It must not block.
@@ -382,7 +385,7 @@ func (d *heartbeatStream) send() error {
 	offline, cordoned := d.s.outages()
 	err := d.stream.Send(&controllerv1.SessionRequest{
 		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(), SessionTimeoutMs: d.s.timeout().Milliseconds(),
-		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: d.sequence,
+		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: d.sequence, UnwritableDirectories: d.s.unwritable(),
 		OfflineDirectories: offline, CordonedDirectories: cordoned, ClockAheadMs: d.clockAheadMs,
 	})
 	if err != nil {
@@ -431,6 +434,7 @@ func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (ov
 		d.s.renewed(replica.Heartbeat{Sent: d.timedAt, SessionTimeout: d.s.timeout(), Fenced: resp.GetIsFenced(), MetadataOffset: resp.GetMetadataOffset()})
 		d.timed = 0
 	}
+	d.s.answered(resp)
 	d.s.update(func(l lifecycle.Life) lifecycle.Life { return l.Answered(resp.GetIsFenced(), resp.GetShouldShutDown()) })
 	return false, nil
 }

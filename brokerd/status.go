@@ -41,6 +41,8 @@ type Status struct {
 	NotReady string
 	// CutOff is true if the broker has lost contact with the controller and with all its in-sync followers.
 	CutOff bool
+	// Outdated is true while a hung disk blocks the metadata, and the broker sends its clients away.
+	Outdated bool
 	// OutOfSync is empty once this process has been in all its ISRs. Until then it gives the reason.
 	OutOfSync string
 	// Address of the first listener.
@@ -73,7 +75,7 @@ func (b *Broker) Status() Status {
 	if reason := b.outOfSync.Load(); reason != nil {
 		s.OutOfSync = *reason
 	}
-	s.CutOff = b.replicas.CutOff()
+	s.CutOff, s.Outdated = b.replicas.CutOff(), b.replicas.Outdated()
 	s.NotReady = s.notReady()
 	s.Ready = s.NotReady == ""
 	return s
@@ -99,6 +101,8 @@ func (s Status) notReady() string {
 		return fmt.Sprintf("state is %s", s.State)
 	case s.Fenced:
 		return "fenced"
+	case s.Outdated:
+		return "a hung disk blocks the metadata"
 	case s.CutOff:
 		return "no contact with the controller or an in-sync follower for a session timeout"
 	default:

@@ -98,6 +98,8 @@ type Replicas interface {
 	// leader. CutOff reports whether that is true of all partitions in which it can be replaced.
 	Isolated(id fsm.PartitionID) bool
 	CutOff() bool
+	// Outdated reports whether a hung disk blocks this broker's metadata, while other brokers work.
+	Outdated() bool
 	// LogDirs returns the log directories and their replicas.
 	LogDirs(wanted func(topic string, partition int32) bool) []replica.LogDir
 	// Producers returns the idempotent producers of a replica.

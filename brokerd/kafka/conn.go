@@ -345,6 +345,9 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if isUnknownApiVersions(req.header) {
 		return c.server.apiVersionsFallback(), nil
 	}
+	if err := c.server.checkOutdated(req); err != nil {
+		return nil, err
+	}
 	body, items, err := c.decode(ctx, req)
 	if err != nil {
 		return nil, err

@@ -482,4 +482,5 @@ func refuseCreate(context.Context, *controllerv1.CreateTopicsRequest) (*controll
 func (ts *testServer) interruptReads() { ts.stopAccepting() }
 
 func (*fakeReplicas) Isolated(fsm.PartitionID) bool { return false }
+func (*fakeReplicas) Outdated() bool                { return false }
 func (*fakeReplicas) CutOff() bool                  { return false }

@@ -22,7 +22,7 @@ import (
 // Append waits neither for the disk nor for followers. Pass the result to AwaitFlushed for acks=1, and to
 // AwaitReplicated for acks=all.
 func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (Appended, error) {
-	p, err := m.partition(id)
+	p, err := m.requested(id)
 	if err != nil {
 		return Appended{}, err
 	}
@@ -160,6 +160,9 @@ func (p *Partition) write(records []byte, transactional bool, o AppendOptions) (
 	p.dir.pending().End(began)
 	if transactional && err == nil {
 		p.listTransacting()
+	}
+	if o.Acks == AcksLeader && err == nil {
+		p.leader.ackedAlone = p.log.EndOffset()
 	}
 	return p.written(info, len(records), stamp, err)
 }

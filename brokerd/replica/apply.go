@@ -164,9 +164,19 @@ func (m *Manager) logRoleError(p *Partition, what string, err error) {
 
 // applyBrokers rechecks the high watermarks if brokers changed, because a leader stops waiting for a fenced follower outside
 // the ISR.
+//
+// If a broker cannot write, this one tests its own disks. They may have the same fault, and the followers of a hung leader
+// get no record that would show it.
 func (m *Manager) applyBrokers(d *fsm.Delta) {
 	if len(d.Brokers) == 0 {
 		return
+	}
+	for _, b := range d.Brokers {
+		if b.New != nil && len(b.New.UnwritableDirectories) > 0 {
+			for _, dir := range m.dirs {
+				dir.testDue.Store(true)
+			}
+		}
 	}
 	for _, p := range m.openPartitions() {
 		p.recheckHighWatermark()

@@ -11,7 +11,7 @@ import (
 // of the next record that a consumer would get; see [partlog.Log.NextTimestamp]. If there is no such record, the timestamp
 // is math.MaxInt64. It is -1 if the record has none or cannot be read, so one damaged batch does not hide all lag.
 func (m *Manager) Backlog(id fsm.PartitionID, leaderEpoch int32, offsets []int64) (high int64, timestamps []int64, err error) {
-	p, err := m.partition(id)
+	p, err := m.requested(id)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -167,7 +167,7 @@ func TestTheLeaderRedirectsOnlyToAFollowerThatServes(t *testing.T) {
 		},
 		"an internal topic": func(b *testReplica, _ *FetchPartition) { b.topic = fsm.OffsetsTopic },
 		"an offline directory": func(b *testReplica, _ *FetchPartition) {
-			b.leader.directories, b.directoryOnline = make([]fsm.UUID, 3), func(int32, fsm.UUID) bool { return false }
+			b.leader.directories, b.directoryState = make([]fsm.UUID, 3), func(int32, fsm.UUID) (bool, bool) { return false, true }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -58,7 +58,7 @@ func (m *Manager) moveStart(d RecordDeletion) (startMoved, error) {
 	if img := m.image.Load(); img == nil || !img.Confirmed() || !m.cfg.Trusted() {
 		return startMoved{}, ErrUnconfirmed
 	}
-	p, err := m.partition(d.ID)
+	p, err := m.requested(d.ID)
 	if err != nil {
 		return startMoved{}, err
 	}

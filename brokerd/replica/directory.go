@@ -61,6 +61,8 @@ type directory struct {
 	diskSpace func(dir string) (free, total int64, err error)
 	// writes tracks the writes and syncs that have not returned.
 	writes disk.Pending
+	// testDue asks for one test write; see Manager.applyBrokers.
+	testDue atomic.Bool
 	// fs is Config.Log.FS.
 	fs   partlog.FS
 	host *host
@@ -238,12 +240,12 @@ func expectsData(p *fsm.Partition, broker int32) bool {
 	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
 }
 
-// directoryOnline reports whether a broker's log directory is online in the current metadata.
-func (m *Manager) directoryOnline(broker int32, directory fsm.UUID) bool {
-	return directoryOnline(m.image.Load(), broker, directory)
+// directoryState reports whether a broker's log directory is online, and writable, in the current metadata.
+func (m *Manager) directoryState(broker int32, directory fsm.UUID) (online, writable bool) {
+	return directoryState(m.image.Load(), broker, directory)
 }
 
-func directoryOnline(img *fsm.Image, broker int32, directory fsm.UUID) bool {
+func directoryState(img *fsm.Image, broker int32, directory fsm.UUID) (online, writable bool) {
 	b, ok := img.Broker(broker)
-	return ok && b.Online(directory)
+	return ok && b.Online(directory), ok && !b.Unwritable(directory)
 }

@@ -55,6 +55,13 @@ func (m *Manager) DirectoryHealth() []DirectoryHealth {
 	return list
 }
 
+// WriteState reports whether the directory at that position of log.dirs is full, and for how long its oldest write or sync
+// has not returned. Its cost is constant.
+func (m *Manager) WriteState(index int) (full bool, waiting time.Duration) {
+	d := m.dirs[index]
+	return d.space.full.Load(), d.writes.Longest()
+}
+
 func (m *Manager) largestTopics(d *directory) []TopicSize {
 	sizes := map[string]int64{}
 	for _, p := range m.openPartitions() {

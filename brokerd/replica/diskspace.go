@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
@@ -95,8 +96,8 @@ func (d *directory) watchSpace(ctx context.Context) {
 // out whether the directory has failed.
 func (d *directory) measure() {
 	defer d.writes.End(d.writes.Begin())
-	if d.space.rejected.Load() && d.acceptsWrites() {
-		d.space.rejected.Store(false)
+	if d.testDue.Swap(false) || d.space.rejected.Load() {
+		d.space.rejected.Store(!d.acceptsWrites())
 	}
 	free, total, err := d.diskSpace(d.Path)
 	if err != nil {
@@ -110,13 +111,16 @@ func (d *directory) measure() {
 	}
 }
 
-// acceptsWrites writes and removes a test file. It returns false if there was no space for it.
+// acceptsWrites writes, syncs and removes a test file. It returns false if there was no space for it.
 func (d *directory) acceptsWrites() bool {
 	fsys, name := cmp.Or[partlog.FS](d.fs, partlog.OSFS{}), filepath.Join(d.Path, probeFile)
 	f, err := fsys.Open(name, true)
 	if err == nil {
 		_, err = f.WriteAt(make([]byte, probeBytes), 0)
-		err = errors.Join(err, f.Close(), fsys.Remove(name))
+		err = errors.Join(err, f.Sync(), f.Close(), fsys.Remove(name))
+	}
+	if errors.Is(err, syscall.EIO) {
+		d.fail(err)
 	}
 	return !disk.IsFull(err)
 }

@@ -42,7 +42,9 @@ func NewPartitionDriver(id fsm.PartitionID, topic string, log *partlog.Log, high
 			return b.Epoch, b.Active()
 		}}
 	}
-	p.directoryOnline = func(broker int32, directory fsm.UUID) bool { return directoryOnline(env().Image, broker, directory) }
+	p.directoryState = func(broker int32, directory fsm.UUID) (online, writable bool) {
+		return directoryState(env().Image, broker, directory)
+	}
 	return &PartitionDriver{p: p}
 }
 
@@ -166,6 +168,7 @@ type ISRProposal struct{ proposal isrProposal }
 func (ip ISRProposal) Item(id fsm.PartitionID, self int32, brokerEpoch int64) *controllerv1.AlterPartition {
 	a := &controllerv1.AlterPartition{
 		TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LeaderEpoch: ip.proposal.leaderEpoch, PartitionEpoch: ip.proposal.partitionEpoch,
+		OfferLeadership: ip.proposal.offersLeadership,
 	}
 	for _, m := range ip.proposal.isr {
 		epoch := m.brokerEpoch

@@ -175,7 +175,7 @@ func (m *Manager) knowsBrokerEpoch(req FetchRequest) bool {
 
 // readOne reads one partition. A throttled or paused follower gets no records, but its position is still recorded.
 func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) FetchResult {
-	p, err := m.partition(f.ID)
+	p, err := m.requested(f.ID)
 	if err != nil {
 		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
 	}

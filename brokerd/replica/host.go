@@ -17,8 +17,8 @@ import (
 type host struct {
 	// newView supplies the time and the metadata for the leader's decisions.
 	newView func(topicconfig.Settings) view
-	// directoryOnline reports whether another broker's log directory is online. If it is nil, all are.
-	directoryOnline func(broker int32, directory fsm.UUID) bool
+	// directoryState is view.directoryState.
+	directoryState func(broker int32, directory fsm.UUID) (online, writable bool)
 	// isolated is Manager.isolated. If it is nil, the leader never is.
 	isolated func(*Partition) bool
 	// requestFlush asks the directory's committer for a flush. It does not block. Partition.mu must be held.
@@ -41,7 +41,7 @@ type host struct {
 // newHost returns what the partitions in d share.
 func (m *Manager) newHost(d *directory) *host {
 	return &host{
-		newView: m.newView, directoryOnline: m.directoryOnline, isolated: m.isolated, requestFlush: d.committer.add,
+		newView: m.newView, directoryState: m.directoryState, isolated: m.isolated, requestFlush: d.committer.add,
 		flushLog:        func(l *partlog.Log) error { return d.journal.Flush(l) },
 		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
 		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting, logger: m.logger, repairs: m.repairs,

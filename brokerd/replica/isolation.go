@@ -50,6 +50,8 @@ type contacts struct {
 	// isolated is the number of isolated leaders at the last check, and all is true if no other leader had a successor.
 	isolated atomic.Int64
 	all      atomic.Bool
+	// outdatedUntil is the argument of MarkOutdated, or 0.
+	outdatedUntil atomic.Int64
 
 	// mu guards followers. It is acquired while Partition.mu is held.
 	mu        sync.Mutex
@@ -146,6 +148,9 @@ func (p *Partition) checkContact() error {
 
 // Isolated reports whether this broker leads a partition, but refuses its clients because it may have been replaced.
 func (m *Manager) Isolated(id fsm.PartitionID) bool {
+	if m.roleOutdated(id) {
+		return true
+	}
 	if m.leaseValid() {
 		return false
 	}

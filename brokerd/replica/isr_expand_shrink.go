@@ -1,6 +1,6 @@
 package replica
 
-import "slices"
+import "github.com/skiffmq/skiff/fsm"
 
 // maybeExpand proposes to add an eligible follower that has caught up to the high watermark. The follower must also
 // have reached the start of this leader epoch: a new leader's high watermark can be below records that the previous
@@ -22,8 +22,8 @@ func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 
 // maybeShrink proposes to remove all ISR members that have lagged for longer than replica.lag.time.max.ms.
 //
-// The check runs every half of that time. With the default of 30 s, a stuck follower is proposed for removal after 30
-// to 45 s.
+// The check runs lagChecks times in that period. With the default of 30 s, a stuck follower is proposed for removal
+// after 30 to 35 s.
 func (l *leader) maybeShrink(v view) (isrProposal, bool) {
 	if l.isr.pending() {
 		return isrProposal{}, false
@@ -41,21 +41,33 @@ func (l *leader) maybeShrink(v view) (isrProposal, bool) {
 	return l.pendingProposal(), true
 }
 
-// eligible reports whether a follower may join the ISR. It must be active (KIP-841), its directory must be online, and
+// eligible reports whether a follower may join the ISR. It must be active (KIP-841), its directory must be usable, and
 // it must fetch with its registered broker epoch. The last rule keeps a broker that restarted with an empty disk from
 // joining with its old position.
 func (l *leader) eligible(id int32, v view) bool {
 	registered, active := v.member(id)
 	seen := l.followers[id].brokerEpoch
-	return active && (seen == noEpoch || seen == registered) && l.directoryOnline(id, v)
+	return active && (seen == noEpoch || seen == registered) && l.directoryUsable(id, v)
 }
 
-// directoryOnline reports whether a replica's directory is online in the metadata. Without this check, the high
-// watermark would wait the whole lag time for a follower whose disk has just failed.
-func (l *leader) directoryOnline(id int32, v view) bool {
-	i := slices.Index(l.replicas, id)
-	if v.directoryOnline == nil || i < 0 || i >= len(l.directories) {
+// directoryUsable reports whether a replica's directory is online and writable in the metadata. Without this check, the
+// high watermark would wait the whole lag time for a follower whose disk has just failed.
+//
+// An unwritable replica may join if the controller would not remove it, because too few members can write. Its disk may
+// have recovered already, and a full disk still holds a copy.
+func (l *leader) directoryUsable(id int32, v view) bool {
+	if v.directoryState == nil {
 		return true
 	}
-	return v.directoryOnline(id, l.directories[i])
+	p := fsm.Partition{Replicas: l.replicas, Directories: l.directories}
+	if online, writable := v.directoryState(id, p.DirectoryOf(id)); !online || writable {
+		return online
+	}
+	writers := 0
+	for _, member := range l.isr.committed {
+		if _, writable := v.directoryState(member, p.DirectoryOf(member)); writable {
+			writers++
+		}
+	}
+	return writers < l.effectiveMinISR(v)
 }

@@ -135,6 +135,8 @@ func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 		done = o.handle(q, r, resp.GetMetadataOffset()) && done
 		switch {
 		case r.GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
+		case q.proposal.offersLeadership:
+			o.m.logger.Info("the controller found too few replicas to replace this leader", "partition", q.p.name())
 		case q.proposal.grows && len(batch) > partitionLinesMax:
 			grown++
 		default:
@@ -153,18 +155,7 @@ func (o *proposer) request(batch []queuedProposal) *controllerv1.AlterPartitions
 	epoch := o.m.cfg.BrokerEpoch()
 	req := &controllerv1.AlterPartitionsRequest{BrokerId: o.m.cfg.NodeID, BrokerEpoch: epoch}
 	for _, q := range batch {
-		a := &controllerv1.AlterPartition{
-			TopicId: q.p.id.Topic.Bytes(), PartitionId: q.p.id.Partition,
-			LeaderEpoch: q.proposal.leaderEpoch, PartitionEpoch: q.proposal.partitionEpoch,
-		}
-		for _, member := range q.proposal.isr {
-			brokerEpoch := member.brokerEpoch
-			if member.broker == o.m.cfg.NodeID {
-				brokerEpoch = epoch
-			}
-			a.NewIsr = append(a.NewIsr, &controllerv1.ISRMember{BrokerId: member.broker, BrokerEpoch: brokerEpoch})
-		}
-		req.Partitions = append(req.Partitions, a)
+		req.Partitions = append(req.Partitions, ISRProposal{q.proposal}.Item(q.p.id, o.m.cfg.NodeID, epoch))
 	}
 	return req
 }

@@ -15,10 +15,14 @@ const strayInterval = 10 * time.Minute
 // reclaimInterval is how often retention runs in a directory that is short of space.
 const reclaimInterval = 2 * time.Second
 
+// lagChecks is the number of checks of the followers in each replica.lag.time.max.ms. Kafka has 2. But an idle partition
+// drops a lost follower only at the first check after a write, and a transaction writes to several partitions in turn.
+const lagChecks = 6
+
 // runMaintenance runs the periodic tasks: shrinking ISRs, checkpointing high watermarks, and deleting expired segments
 // and strays.
 func (m *Manager) runMaintenance(ctx context.Context) {
-	lag := time.NewTicker(m.cfg.LagMax / 2) // Kafka's period for the same check
+	lag := time.NewTicker(m.cfg.LagMax / lagChecks)
 	defer lag.Stop()
 	checkpoint := time.NewTicker(m.cfg.CheckpointInterval)
 	defer checkpoint.Stop()
@@ -114,10 +118,21 @@ func (m *Manager) logIfError(what string, err error) {
 // shrinkAll proposes to remove lagging followers from the ISRs. It needs a timer, because a stopped follower sends no
 // request that could trigger the check.
 func (m *Manager) shrinkAll() {
+	offers := 0
 	for p := range sleep.Spread(m.openPartitions()) {
-		if proposal, ok := p.shrink(); ok {
+		proposal, ok := p.shrink()
+		switch {
+		case !ok:
+			continue
+		case proposal.offersLeadership:
+			offers++
+		default:
 			m.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
-			m.proposer.propose(p, proposal)
 		}
+		m.proposer.propose(p, proposal)
+	}
+	if offers > 0 {
+		m.logger.Warn("no in-sync follower fetches; offering the leadership", "partitions", offers,
+			"fix", "check this broker's network, and run `skiff doctor`")
 	}
 }

@@ -391,7 +391,7 @@ func (p *Partition) setSettings(s *topicconfig.Settings) {
 	p.waiters.wake(logFlushed)
 }
 
-// shrink returns a proposal that removes lagging followers from the ISR, if there are any. It also ends the high watermark's
+// shrink returns a proposal that removes lagging followers or offers the leadership. It also ends the high watermark's
 // wait for a lagging follower outside the ISR, because the other followers may be idle.
 func (p *Partition) shrink() (isrProposal, bool) {
 	p.mu.Lock()
@@ -400,7 +400,11 @@ func (p *Partition) shrink() (isrProposal, bool) {
 		return isrProposal{}, false
 	}
 	p.advance()
-	return p.leader.maybeShrink(p.view())
+	v := p.view()
+	if p.leader.mayOffer(v) {
+		p.recordIdleFetches()
+	}
+	return p.leader.checkFollowers(v)
 }
 
 // proposalPending reports whether the partition is still waiting for the result of proposal.
@@ -447,7 +451,7 @@ func (p *Partition) proposalRejected(proposal isrProposal) {
 // view returns the current time and metadata. mu must be held.
 func (p *Partition) view() view {
 	v := p.newView(*p.settings)
-	v.directoryOnline = p.directoryOnline
+	v.directoryState = p.directoryState
 	return v
 }
 

@@ -21,8 +21,8 @@ type view struct {
 	minISR int
 	// member returns a broker's registered epoch, and whether it is active (unfenced and not shutting down).
 	member func(broker int32) (brokerEpoch int64, active bool)
-	// directoryOnline reports whether a broker's log directory is online. If it is nil, all are.
-	directoryOnline func(broker int32, directory fsm.UUID) bool
+	// directoryState reports whether a broker's log directory is online, and writable. If it is nil, all are.
+	directoryState func(broker int32, directory fsm.UUID) (online, writable bool)
 }
 
 // progress is the leader's record of one follower's fetches in the current leader epoch.
@@ -101,6 +101,9 @@ type leader struct {
 	// high is the high watermark. Invariant (I12): it never decreases, and every member of the maximal ISR has reached
 	// it.
 	high int64
+	// ackedAlone is the end of the last append with acks=1. A successor may lack those records while it is above high.
+	ackedAlone int64
+	offer      offerState
 	// stable is the last stable offset at the latest assertLeader. Only builds with invariant checks set it.
 	stable int64
 }
@@ -117,7 +120,7 @@ func newLeader(self, leaderEpoch int32, c committed, end, high int64, now time.T
 // no longer accept because its partition epoch is outdated.
 func (l *leader) commit(c committed, now time.Time) {
 	wasISR := l.isr
-	l.isr = committedISR(c.isr, c.partitionEpoch)
+	l.isr, l.offer.pending = committedISR(c.isr, c.partitionEpoch), false
 	l.replicas, l.adding, l.directories = slices.Clone(c.replicas), slices.Clone(c.adding), slices.Clone(c.directories)
 	for _, id := range l.replicas {
 		if id == l.self {
@@ -210,6 +213,8 @@ type isrProposal struct {
 	isr                         []isrMember
 	// grows is true if the proposal adds a follower, and false if it removes some.
 	grows bool
+	// offersLeadership is true if the ISR is unchanged, and the leader asks to be replaced.
+	offersLeadership bool
 }
 
 // isrMember is a broker and the broker epoch of its last fetch, or noEpoch if it has not fetched.
@@ -221,6 +226,7 @@ type isrMember struct {
 // pendingProposal builds the proposal for the pending ISR.
 func (l *leader) pendingProposal() isrProposal {
 	proposal := isrProposal{leaderEpoch: l.leaderEpoch, partitionEpoch: l.isr.partitionEpoch, grows: l.isr.phase == isrPendingExpand}
+	proposal.offersLeadership = l.offer.pending
 	for _, id := range l.isr.proposed {
 		m := isrMember{broker: id, brokerEpoch: noEpoch}
 		if p, ok := l.followers[id]; ok {
@@ -240,6 +246,7 @@ func (l *leader) isPending(proposal isrProposal) bool {
 func (l *leader) dropProposal(proposal isrProposal) {
 	if l.isPending(proposal) {
 		l.isr = l.isr.revert()
+		l.offer.declined, l.offer.pending = l.offer.declined || l.offer.pending, false
 	}
 }
 

@@ -204,7 +204,7 @@ func TestHighWatermarkIgnoresAReplicaInAFailedDirectory(t *testing.T) {
 	well, bad := fsm.UUID{15: 200}, fsm.UUID{15: 201}
 	l := newLeader(1, 5, committed{replicas: []int32{1, 2, 3}, isr: []int32{1, 2, 3}, directories: []fsm.UUID{well, well, bad}, partitionEpoch: 9}, 100, 80, epochZero)
 	v, failed := at(1), false
-	v.directoryOnline = func(_ int32, directory fsm.UUID) bool { return !failed || directory != bad }
+	v.directoryState = func(_ int32, directory fsm.UUID) (bool, bool) { return !failed || directory != bad, true }
 	mustFetch(t, l, fetchAt(2, 100), v)
 	mustFetch(t, l, fetchAt(3, 90), v)
 	l.advance(v)

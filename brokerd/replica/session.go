@@ -86,7 +86,7 @@ func (s *session) setPosition(f FetchPartition) {
 		s.entries[f.ID] = e
 	}
 	e.position = f
-	if p, err := s.m.partition(f.ID); err == nil { // otherwise the read returns the error
+	if p, err := s.m.requested(f.ID); err == nil { // otherwise the read returns the error
 		e.watch(p)
 	}
 	s.activate(e)

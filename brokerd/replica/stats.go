@@ -46,7 +46,7 @@ func (c *counters) appended(bytes int, err error) {
 func (c *counters) altered(proposal isrProposal) {
 	if proposal.grows {
 		c.isrExpands.Add(1)
-	} else {
+	} else if !proposal.offersLeadership {
 		c.isrShrinks.Add(1)
 	}
 }

@@ -92,7 +92,7 @@ func (b *probedBroker) isAwaited(img *fsm.Image) bool {
 func (b *probedBroker) startFix() string {
 	fix := cmp.Or(b.localFix, "start it, and read its log if it exits")
 	if d := firstFull(b.health); d != nil {
-		return fmt.Sprintf("first free space in %s, because a full broker blocks the writes of its partitions; then %s", d.GetPath(), fix)
+		return fmt.Sprintf("first free space in %s, because a full broker cannot copy records; then %s", d.GetPath(), fix)
 	}
 	return fix
 }
@@ -108,7 +108,7 @@ func (b *probedBroker) problem(img *fsm.Image) *Problem {
 	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
 		return p
 	}
-	return cmp.Or(b.fullDirectory(img), b.offlineReplicas(img), b.metadataProblem())
+	return cmp.Or(b.fullDirectory(img), b.offlineReplicas(img), b.metadataProblem(), b.recoveringDisk())
 }
 
 func explainHint(broker int32) string {

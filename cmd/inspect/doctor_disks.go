@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/human"
@@ -13,6 +14,9 @@ import (
 
 // nearlyFullShare is the share of a disk that should stay free: 1/16.
 const nearlyFullShare = 16
+
+// unwritableRule says what the controller does about a full or hung disk.
+const unwritableRule = "After 10 s, a partition continues without this broker if min.insync.replicas other replicas can write"
 
 // brokenDirectory returns a problem for a directory that has failed or hangs. It also uses the last report of a broker
 // that has stopped, because starting it again does not repair the disk.
@@ -27,7 +31,7 @@ func (b *probedBroker) brokenDirectory() *Problem {
 				"log directory %s of %s has failed: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_HUNG {
-			return newProblem(ProblemDisk, fmt.Sprintf("check the device; `skiff broker fence %d` lets the other replicas go on without it; then stop its process", b.ID),
+			return newProblem(ProblemDisk, "check the device; the broker continues without a restart when the disk responds. "+unwritableRule,
 				"log directory %s of %s hangs: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 	}
@@ -60,12 +64,40 @@ func (b *probedBroker) fullDirectory(img *fsm.Image) *Problem {
 	if d == nil {
 		return nil
 	}
-	effect := "its partitions refuse writes"
-	if d.GetFreeBytes() < d.GetReserveBytes()/4 {
-		effect += ", and its consumer groups cannot commit or rebalance"
+	effect := "its replicas cannot stay in sync; it blocks no writes"
+	switch blocked, internal := b.inSyncIn(img, d); {
+	case internal > 0 && d.GetFreeBytes() < d.GetReserveBytes()/4:
+		effect = human.Count(blocked+internal, "partition") + " cannot take writes, and consumer groups cannot commit or rebalance"
+	case blocked > 0:
+		effect = human.Count(blocked, "partition") + " cannot take writes"
 	}
-	return newProblem(ProblemDisk, freeSpaceFix(img, d)+"; writes resume without a restart. If the other brokers have space, you can also stop this one",
+	return newProblem(ProblemDisk, freeSpaceFix(img, d)+"; the broker continues without a restart. "+unwritableRule,
 		"log directory %s of %s is full, so %s: %s", d.GetPath(), b.name(), effect, diskUsage(d))
+}
+
+// inSyncIn counts the replicas in a directory that are in their ISRs, for ordinary and for internal topics.
+func (b *probedBroker) inSyncIn(img *fsm.Image, d *quorumv1.DirectoryHealth) (ordinary, internal int) {
+	for id := range img.PartitionsOf(b.ID) {
+		p, _ := img.Partition(id)
+		topic, ok := img.Topic(id.Topic)
+		switch in := p.DirectoryOf(b.ID); {
+		case !ok || !slices.Contains(p.ISR, b.ID) || in != fsm.UnassignedDirectory && !slices.Equal(in.Bytes(), d.GetDirectoryId()):
+		case fsm.IsInternalTopic(topic.Name()):
+			internal++
+		default:
+			ordinary++
+		}
+	}
+	return ordinary, internal
+}
+
+// recoveringDisk returns a problem while a broker still reports a disk that was full or hung.
+func (b *probedBroker) recoveringDisk() *Problem {
+	if len(b.UnwritableDirectories) == 0 {
+		return nil
+	}
+	return newProblem(ProblemDisk, "wait: its replicas rejoin when the disk has worked for 3 s, or for up to 5 minutes after repeated faults; "+
+		fmt.Sprintf("`skiff history broker %d` lists them", b.ID), "a log directory of %s was full or hung a short time ago", b.name())
 }
 
 // firstFull returns a full directory of a report, or nil. h may be nil.

@@ -148,6 +148,9 @@ func (v *View) ReplicaStanding(m *past.Moment, p fsm.Partition, id int32) Standi
 		return broker
 	case p.Leader == fsm.NoLeader:
 		return Standing{Level: past.LevelOK, Word: "waiting for a leader"}
+	case b.Unwritable(p.DirectoryOf(id)):
+		broker.Level, broker.Word, broker.Cause = past.LevelWarning, "cannot write", fmt.Sprintf("the disk of broker %d is full or hangs", id)
+		return broker
 	}
 	if d := v.currentDiagnosis(m); d != nil {
 		for _, f := range d.faults {

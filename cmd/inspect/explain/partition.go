@@ -106,6 +106,10 @@ func (e *Explanation) underReplicated(f Facts, p fsm.Partition) {
 			e.because("replica %d is not in the ISR because of that; it rejoins automatically after the repair", id)
 			continue
 		}
+		if b, ok := f.Image.Broker(id); ok && b.Unwritable(p.DirectoryOf(id)) {
+			e.because("replica %d is not in the ISR: its disk is full or hangs; it rejoins automatically after the repair", id)
+			continue
+		}
 		e.because("replica %d is not in the ISR: its broker is alive, but it has not caught up with the leader", id)
 		e.needs("replica %d must catch up with leader %s; it then rejoins the ISR automatically", id, formatLeader(p.Leader))
 	}

@@ -1,0 +1,35 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// MarkOutdated makes the broker refuse the clients of all partitions with several replicas, until it has applied the given
+// metadata offset. A hung disk blocks the metadata, so the broker cannot see which leaderships it has lost (ADR 0086).
+func (m *Manager) MarkOutdated(until int64) { m.contacts.outdatedUntil.Store(until) }
+
+// Outdated reports whether the broker has yet to apply the offset of MarkOutdated.
+func (m *Manager) Outdated() bool {
+	img := m.applied.Load()
+	return img != nil && img.AppliedOffset() < m.contacts.outdatedUntil.Load()
+}
+
+// roleOutdated reports whether a partition may have a leader that this broker cannot see. It takes no lock, because a
+// hung append holds the partition's.
+func (m *Manager) roleOutdated(id fsm.PartitionID) bool {
+	if !m.Outdated() {
+		return false
+	}
+	p, _ := m.applied.Load().Partition(id)
+	return len(p.Replicas) != 1
+}
+
+// requested returns the partition that a request names.
+func (m *Manager) requested(id fsm.PartitionID) (*Partition, error) {
+	if m.roleOutdated(id) {
+		return nil, fmt.Errorf("a disk of broker %d hangs, so it cannot follow leader changes: %w", m.cfg.NodeID, ErrNotLeaderOrFollower)
+	}
+	return m.partition(id)
+}
