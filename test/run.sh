@@ -64,6 +64,9 @@ suite() {
 	long/outages) ## hold each kind of outage for 40 s under load, and check that `skiff doctor` names it (needs root; RUN=disk)
 		verbose 20m TestDoctorNamesWhatMakesAClientFail ./test/torture -hold 40s -outages "${RUN:-.}"
 		;;
+	long/one-fault) ## give one broker of three each kind of fault, and time until applications work again (needs root; RUN=disk)
+		verbose 30m TestApplicationsWorkDuringAnyOneFault ./test/torture -timed -faults "${RUN:-.}"
+		;;
 	long/mistakes) ## make MISTAKES=200 random operator mistakes on a real cluster, and check each recovery (SEED)
 		verbose $((${MISTAKES:=200} + 10))m TestClusterRecoversFromOperatorMistakes ./test/torture -mistakes "$MISTAKES" -seed "${SEED:-0}"
 		;;

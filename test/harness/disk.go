@@ -265,7 +265,28 @@ func (d *Disk) Fill() error {
 	return nil
 }
 
-// Free undoes Fill. It syncs the directory, because otherwise the next Fail could bring the filler back.
+// UseUpInodes creates empty files until no inode is left.
+func (d *Disk) UseUpInodes() error {
+	root, _, err := d.open()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	dir := filepath.Join(d.path, fillerFile)
+	err = os.MkdirAll(dir, 0o700)
+	for err == nil {
+		var f *os.File
+		if f, err = os.CreateTemp(dir, ""); err == nil {
+			err = f.Close()
+		}
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		return nil
+	}
+	return err
+}
+
+// Free undoes Fill and UseUpInodes. It syncs the directory, because otherwise the next Fail could bring the filler back.
 func (d *Disk) Free() error {
 	if err := d.removeFile(fillerFile); err != nil {
 		return err
@@ -273,11 +294,11 @@ func (d *Disk) Free() error {
 	return disk.SyncDir(d.path)
 }
 
-// removeFile removes a file if it exists.
+// removeFile removes a file or a directory if it exists.
 func (d *Disk) removeFile(name string) error {
 	path := filepath.Join(d.path, name)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return os.Remove(path)
+	return os.RemoveAll(path)
 }
