@@ -57,7 +57,7 @@ type session struct {
 	// outages returns the offline and the cordoned directories.
 	outages func() (offline, cordoned [][]byte)
 	// unwritable returns the full and hung directories. answered gets each successful response. Neither may block.
-	unwritable func() [][]byte
+	unwritable func() (directories [][]byte, hung bool)
 	answered   func(*controllerv1.SessionResponse)
 	// registered is called after each registration, before the first heartbeat.
 	registered func(brokerEpoch int64)
@@ -383,9 +383,10 @@ func (d *heartbeatStream) send() error {
 	}
 	says := l.NextHeartbeat()
 	offline, cordoned := d.s.outages()
+	unwritable, hung := d.s.unwritable()
 	err := d.stream.Send(&controllerv1.SessionRequest{
 		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(), SessionTimeoutMs: d.s.timeout().Milliseconds(),
-		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: d.sequence, UnwritableDirectories: d.s.unwritable(),
+		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: d.sequence, UnwritableDirectories: unwritable, DiskHung: hung,
 		OfflineDirectories: offline, CordonedDirectories: cordoned, ClockAheadMs: d.clockAheadMs,
 	})
 	if err != nil {

@@ -104,7 +104,7 @@ func converse(t *testing.T, d *fakeController, during func(*session)) error {
 		},
 		registrationTimeout: 10 * time.Second, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
 		life: lifecycle.New(), granted: defaultSessionTimeout, epochChanged: func() {}, registered: func(int64) {}, outages: d.outages,
-		renewed: func(replica.Heartbeat) {}, unwritable: func() [][]byte { return nil }, answered: func(*controllerv1.SessionResponse) {},
+		renewed: func(replica.Heartbeat) {}, unwritable: func() ([][]byte, bool) { return nil, false }, answered: func(*controllerv1.SessionResponse) {},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

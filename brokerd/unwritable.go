@@ -59,7 +59,7 @@ type diskFaults struct {
 }
 
 // unwritable returns the directories that the next heartbeat reports as full or hung (ADR 0086). It waits for no disk.
-func (b *Broker) unwritable() [][]byte {
+func (b *Broker) unwritable() (directories [][]byte, hung bool) {
 	f, now, dirs := &b.diskFaults, time.Now(), b.replicas.Directories()
 	if f.full == nil {
 		f.full = make([]diskFault, len(dirs))
@@ -80,9 +80,9 @@ func (b *Broker) unwritable() [][]byte {
 		b.logger.Warn("a disk hangs; reporting all log directories as unwritable", "waiting", longest.Round(time.Second), "fix", "run `skiff doctor`")
 	}
 	if f.hung.update(longest >= hungAfter, now) {
-		return online
+		return online, true
 	}
-	return full
+	return full, false
 }
 
 // metadataStallMax is how long a broker with a hung disk may lag behind the controller before it sends clients away.
@@ -90,12 +90,13 @@ const metadataStallMax = time.Second
 
 // checkOutdated sends the clients to other brokers if this one may have lost leaderships, and a hung disk keeps it from
 // seeing that. It would otherwise serve old offsets and name itself as the leader for as long as the disk hangs.
+// It acts shortly before the controller can, so that it acknowledges no acks=1 record after it was replaced.
 func (b *Broker) checkOutdated(resp *controllerv1.SessionResponse) {
 	f, now := &b.diskFaults, time.Now()
 	if b.metadata.Applied() >= f.awaited {
 		f.awaited, f.awaitedSince = resp.GetMetadataOffset(), now
 	}
-	if now.Sub(f.awaitedSince) < metadataStallMax || !f.hung.pastGrace(now) || !resp.GetMayBeReplaced() {
+	if now.Sub(f.awaitedSince) < metadataStallMax || !f.hung.pastGrace(now.Add(metadataStallMax)) || !resp.GetMayBeReplaced() {
 		return
 	}
 	was := b.replicas.Outdated()

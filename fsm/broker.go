@@ -81,6 +81,8 @@ type Broker struct {
 	CordonedDirectories []UUID
 	// UnwritableDirectories are full or hang (ADR 0086). Invariant: a duplicate-free subset of Directories.
 	UnwritableDirectories []UUID
+	// DiskHung is true if the cause is a hung disk. The broker may then be unable to apply metadata or to serve reads.
+	DiskHung bool
 	// Hold is set by an operator to drain or fence the broker, and survives broker restarts (ADR 0034). Invariant:
 	// BROKER_HOLD_FENCED implies Fenced.
 	Hold metadatav1.BrokerHold
@@ -112,6 +114,7 @@ func (b *Broker) Record() *metadatav1.RegisterBroker {
 		Hold:                 b.Hold,
 
 		UnwritableDirectories: uuidBytes(b.UnwritableDirectories),
+		DiskHung:              b.DiskHung,
 	}
 	if b.HasRack {
 		rack := b.Rack
@@ -130,6 +133,7 @@ func brokerFromRecord(r *metadatav1.RegisterBroker) (*Broker, error) {
 		Fenced:               r.GetFenced(),
 		InControlledShutdown: r.GetInControlledShutdown(),
 		Hold:                 r.GetHold(),
+		DiskHung:             r.GetDiskHung(),
 	}
 	if b.ID < 0 {
 		return nil, fmt.Errorf("broker id %d is negative", b.ID)

@@ -129,7 +129,7 @@ func describeCordonsAndHold(b *Broker) string {
 		text += fmt.Sprintf(" directories %v cordoned %v", b.Directories, b.CordonedDirectories)
 	}
 	if len(b.UnwritableDirectories) > 0 {
-		text += fmt.Sprintf(" unwritable %v", b.UnwritableDirectories)
+		text += fmt.Sprintf(" unwritable %v hung %t", b.UnwritableDirectories, b.DiskHung)
 	}
 	return text
 }

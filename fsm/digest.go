@@ -174,7 +174,9 @@ func (b *Broker) sum() sum {
 	c = c.uuids(b.Directories)
 	c = c.uuids(b.CordonedDirectories)
 	c = c.int32(int32(b.Hold))
-	c = c.uuids(b.UnwritableDirectories)
+	if b.DiskHung || len(b.UnwritableDirectories) > 0 {
+		c = c.uuids(b.UnwritableDirectories).bool(b.DiskHung)
+	}
 	return c.sum()
 }
 

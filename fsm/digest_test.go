@@ -111,6 +111,7 @@ func brokers(add func(string, sum)) {
 		"rack":        func(b *Broker) { b.HasRack, b.Rack = true, "r" },
 		"directories": func(b *Broker) { b.Directories = []UUID{uuid(1)} },
 		"unwritable":  func(b *Broker) { b.Directories, b.UnwritableDirectories = []UUID{uuid(1)}, []UUID{uuid(1)} },
+		"disk hung":   func(b *Broker) { b.DiskHung = true },
 		"cordoned":    func(b *Broker) { b.Directories, b.CordonedDirectories = []UUID{uuid(1)}, []UUID{uuid(1)} },
 		"drained":     func(b *Broker) { b.Hold = metadatav1.BrokerHold_BROKER_HOLD_DRAINED },
 		"held fenced": func(b *Broker) { b.Hold = metadatav1.BrokerHold_BROKER_HOLD_FENCED },

@@ -58,6 +58,12 @@ func (b *Broker) Unwritable(directory UUID) bool {
 	return n > 0 && (n == len(b.Directories) || slices.Contains(b.UnwritableDirectories, directory))
 }
 
+// ServesClients reports whether clients should connect to the broker. One with a hung disk may have old metadata, so it
+// counts only while it leads a partition, or the cluster has none.
+func (img *Image) ServesClients(b *Broker) bool {
+	return !b.Fenced && (!b.DiskHung || img.NumLedBy(b.ID) > 0 || img.NumPartitions() == 0)
+}
+
 // OnlyDirectory returns the directory of a broker that has exactly one, else UnassignedDirectory.
 func (b *Broker) OnlyDirectory() UUID {
 	if len(b.Directories) != 1 {

@@ -78,7 +78,7 @@ func (f *fold) brokerRegistrationChange(r *metadatav1.BrokerRegistrationChange) 
 
 func changesBroker(r *metadatav1.BrokerRegistrationChange) bool {
 	return r.Fenced != nil || r.InControlledShutdown != nil || r.Directories != nil || r.CordonedDirectories != nil ||
-		r.UnwritableDirectories != nil || r.Hold != nil
+		r.UnwritableDirectories != nil || r.DiskHung != nil || r.Hold != nil
 }
 
 // applyDirectoriesAndHold copies the directories, cordons and hold that r sets. b must be a private copy.
@@ -99,6 +99,9 @@ func (b *Broker) applyDirectoriesAndHold(r *metadatav1.BrokerRegistrationChange)
 			return err
 		}
 		*l.to = list
+	}
+	if r.DiskHung != nil {
+		b.DiskHung = r.GetDiskHung()
 	}
 	if r.Hold != nil {
 		b.Hold = r.GetHold()

@@ -127,6 +127,7 @@ func (h *history) restrain(b *Broker) record {
 		c.Directories = &metadatav1.DirectoryIDs{Uuids: directoriesOf(n)}
 		c.CordonedDirectories = &metadatav1.DirectoryIDs{Uuids: directoriesOf(h.IntN(n + 1))}
 		c.UnwritableDirectories = &metadatav1.DirectoryIDs{Uuids: directoriesOf(n - 1)}
+		c.DiskHung = new(n == 3)
 	}
 	return &metadatav1.Record{Kind: &metadatav1.Record_BrokerRegistrationChange{BrokerRegistrationChange: c}}
 }

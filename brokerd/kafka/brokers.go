@@ -6,11 +6,11 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// offeredBrokers yields the unfenced brokers that advertise a listener, with their address on it.
+// offeredBrokers yields the brokers that serve clients and advertise a listener, with their address on it.
 func offeredBrokers(img *fsm.Image, listener string) iter.Seq2[*fsm.Broker, fsm.Listener] {
 	return func(yield func(*fsm.Broker, fsm.Listener) bool) {
 		for b := range img.Brokers() {
-			if b.Fenced {
+			if !img.ServesClients(b) {
 				continue
 			}
 			if l, ok := b.Listener(listener); ok && !yield(b, l) {

@@ -74,6 +74,8 @@ type conn struct {
 	resets bool
 	// reached is set once the client has sent more than bootstrap requests; see unreachableHint.
 	reached bool
+	// discovered is set once the client has asked for metadata; see checkOutdated.
+	discovered bool
 	// appliedOffset is the broker's metadata offset, read before the next request arrives. It is -1 if the server was
 	// not open at that time.
 	appliedOffset int64
@@ -345,7 +347,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if isUnknownApiVersions(req.header) {
 		return c.server.apiVersionsFallback(), nil
 	}
-	if err := c.server.checkOutdated(req); err != nil {
+	if err := c.checkOutdated(req); err != nil {
 		return nil, err
 	}
 	body, items, err := c.decode(ctx, req)

@@ -11,9 +11,12 @@ import (
 var discoveryKeys = []kmsg.Key{kmsg.Metadata, kmsg.FindCoordinator, kmsg.DescribeCluster}
 
 // checkOutdated ends a connection that asks for metadata while a hung disk blocks it. No error code makes clients ask
-// another broker, but a closed connection does.
-func (s *Server) checkOutdated(req request) error {
-	if (req.api.alters || slices.Contains(discoveryKeys, kmsg.Key(req.header.Key))) && s.config.Replicas.Outdated() {
+// another broker, but a closed connection does. The first such request is served, because the client may have no other address.
+func (c *conn) checkOutdated(req request) error {
+	discovers := slices.Contains(discoveryKeys, kmsg.Key(req.header.Key))
+	again := discovers && c.discovered
+	c.discovered = c.discovered || discovers
+	if (again || req.api.alters) && c.server.config.Replicas.Outdated() {
 		return fmt.Errorf("%w: a hung disk blocks the metadata", errGone)
 	}
 	return nil

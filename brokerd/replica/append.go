@@ -101,6 +101,9 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 	if err := p.checkSpace(o.Urgent, v); err != nil {
 		return fmt.Errorf("append to %s: %w", p.name(), err)
 	}
+	if o.Acks == AcksLeader && p.leader.offer.pending { // the successor would lack the record
+		return fmt.Errorf("append to %s: this broker has offered the leadership: %w", p.name(), ErrNotLeaderOrFollower)
+	}
 	if o.Acks == AcksAll && p.leader.underMinISR(v) {
 		return fmt.Errorf("append to %s: ISR is %v, %d replicas are required: %w", p.name(), p.leader.isr.committed, p.leader.effectiveMinISR(v), ErrNotEnoughReplicas)
 	}

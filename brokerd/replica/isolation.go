@@ -178,8 +178,8 @@ func (m *Manager) lockUnlessHung(p *Partition) bool {
 }
 
 // CutOff reports whether this broker is isolated in every partition in which another replica could replace it, and
-// leads at least one such partition.
-func (m *Manager) CutOff() bool { return m.contacts.all.Load() && !m.leaseValid() }
+// leads at least one such partition. An outdated broker is cut off too.
+func (m *Manager) CutOff() bool { return m.contacts.all.Load() && !m.leaseValid() || m.Outdated() }
 
 // watchIsolation calls checkIsolation until ctx is done.
 func (m *Manager) watchIsolation(ctx context.Context) {

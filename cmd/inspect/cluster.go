@@ -194,7 +194,7 @@ func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers
 	}
 	live := false
 	for b := range img.Brokers() {
-		if i := c.cfg.ownListener(b); !b.Fenced && i >= 0 {
+		if i := c.cfg.ownListener(b); img.ServesClients(b) && i >= 0 {
 			servers.Value = append(servers.Value, b.Listeners[i].Address())
 		}
 		live = live || !b.Fenced

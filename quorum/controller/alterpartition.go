@@ -36,12 +36,14 @@ func AlterPartitions(img *fsm.Image, env *Env, req *controllerv1.AlterPartitions
 			offered = offered || item.GetOfferLeadership()
 		}
 	}
-	why := alterReason(img, b.ID, records)
-	if offered {
+	d, why := Decision[*controllerv1.AlterPartitionsResponse]{Reply: reply}, alterReason(img, b.ID, records)
+	if now := env.Now; offered {
+		d.Update = func(s *SoftState) { s.Liveness.noteOffer(b.ID, now) }
 		why = reason("leadership_offered", "broker %d gave up leading, because no in-sync follower fetched from it", b.ID)
 	}
 	// Partitions are independent of each other, so the request may span batches.
-	return Decision[*controllerv1.AlterPartitionsResponse]{Batches: env.batches(img, why, records), Reply: reply}
+	d.Batches = env.batches(img, why, records)
+	return d
 }
 
 func alterReason(img *fsm.Image, leader int32, records []*metadatav1.Record) *metadatav1.Reason {

@@ -90,6 +90,9 @@ func (e *Env) updateDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1
 		change.UnwritableDirectories = directoryIDs(unwritable)
 		d.Update = func(s *SoftState) { s.Liveness.noteDisksChanged(b.ID, now) }
 	}
+	if req.GetDiskHung() != b.DiskHung {
+		change.DiskHung = new(req.GetDiskHung())
+	}
 	records := e.leaveDirectories(img, b, failed)
 	if len(online) == 0 && len(failed) > 0 && !b.Fenced {
 		change.Fenced = proto.Bool(true)
@@ -105,10 +108,14 @@ func directoryReason(b *fsm.Broker, failed []fsm.UUID, change *metadatav1.Broker
 		return reason("directory_failed", "all log directories of broker %d failed (last: %s)", b.ID, directoryNames(failed))
 	case len(failed) > 0:
 		return reason("directory_failed", "log directory %s of broker %d failed", directoryNames(failed), b.ID)
+	case change.GetDiskHung():
+		return reason("directory_unwritable", "a disk of broker %d hangs", b.ID)
 	case len(unwritable) > 0:
-		return reason("directory_unwritable", "log directory %s of broker %d is full or hangs", directoryNames(unwritable), b.ID)
+		return reason("directory_unwritable", "log directory %s of broker %d is full", directoryNames(unwritable), b.ID)
 	case change.UnwritableDirectories != nil:
 		return reason("directory_writable", "broker %d can write to its log directories again", b.ID)
+	case change.DiskHung != nil:
+		return reason("directory_unwritable", "the disk of broker %d responds again, but is full", b.ID)
 	}
 	return reason("directory_cordoned", "broker %d changed its cordoned log directories", b.ID)
 }

@@ -3,6 +3,7 @@ package controller
 import (
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -27,7 +28,8 @@ func BalanceLeaders(img *fsm.Image, env *Env) Decision[bool] {
 func (e *Env) readyForPreferred(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 	able := map[int32]bool{}
 	for b := range img.Brokers() {
-		able[b.ID] = b.Active() && !b.Drained() && e.Liveness.CaughtUp(b, img.AppliedOffset(), e.Now)
+		able[b.ID] = b.Active() && !b.Drained() && len(b.UnwritableDirectories) == 0 &&
+			!e.Liveness.offeredRecently(b.ID, e.Now) && e.Liveness.CaughtUp(b, img.AppliedOffset(), e.Now)
 	}
 	return func(yield func(fsm.PartitionID) bool) {
 		for id := range img.Imbalanced() {
@@ -36,6 +38,25 @@ func (e *Env) readyForPreferred(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 				return
 			}
 		}
+	}
+}
+
+// A broker that its followers cannot reach may still fetch from them, and so rejoin the ISRs. Only leading again shows
+// whether the fault is over, and that can stop writes for replica.lag.time.max.ms. So the pause before each attempt doubles.
+// A restart of the broker or a new controller ends it, and an operator's election ignores it.
+const (
+	offerPauseMin = 30 * time.Minute
+	offerPauseMax = 24 * time.Hour
+)
+
+func (l *Liveness) offeredRecently(id int32, now time.Time) bool {
+	return now.Sub(l.brokers[id].offered) < l.brokers[id].offerPause
+}
+
+func (l *Liveness) noteOffer(id int32, now time.Time) {
+	if c, ok := l.brokers[id]; ok && !l.offeredRecently(id, now) {
+		c.offered, c.offerPause = now, min(max(2*c.offerPause, offerPauseMin), offerPauseMax)
+		l.brokers[id] = c
 	}
 }
 

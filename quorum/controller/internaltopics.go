@@ -86,7 +86,8 @@ func (g *replicaGrowth) decide() []*metadatav1.Batch {
 
 func (g *replicaGrowth) isFull(broker int32) bool {
 	d := g.moves.room.disks[broker]
-	return d != nil && d.smallest <= 0
+	b, ok := g.img.Broker(broker)
+	return d != nil && d.smallest <= 0 || ok && len(b.UnwritableDirectories) > 0
 }
 
 // maybeDropStuck gives up the copies that cannot finish, so that the others can complete the move.

@@ -75,6 +75,9 @@ type contact struct {
 	shutdownOffset int64
 	// disksChanged is when this controller last recorded a change of the broker's unwritable directories, or zero.
 	disksChanged time.Time
+	// offered is when the broker last gave up a leadership for lack of followers. It gets none back for offerPause.
+	offered    time.Time
+	offerPause time.Duration
 }
 
 // NewLiveness returns a Liveness without sessions.
@@ -345,7 +348,7 @@ func (l *Liveness) Expired(img *fsm.Image, now time.Time) []int32 {
 func (l *Liveness) LowestActiveOffset(img *fsm.Image) int64 {
 	lowest := int64(math.MaxInt64)
 	for b := range img.Brokers() {
-		if !b.Active() {
+		if !b.Active() || b.DiskHung { // a hung disk blocks the metadata
 			continue
 		}
 		offset := unknownOffset

@@ -93,7 +93,7 @@ func newPlacer(img *fsm.Image, rnd *rand.Rand) *placer {
 		}
 		k := p.rackOf(b)
 		p.usable++
-		if b.Fenced {
+		if b.Fenced || b.Unwritable(fsm.UnassignedDirectory) && otherAcceptsWrites(img) {
 			k.fenced.ids = append(k.fenced.ids, b.ID)
 		} else {
 			k.unfenced.ids = append(k.unfenced.ids, b.ID)
@@ -114,6 +114,17 @@ func newPlacer(img *fsm.Image, rnd *rand.Rand) *placer {
 		p.offset = rnd.IntN(len(p.racks))
 	}
 	return p
+}
+
+// otherAcceptsWrites reports whether an active broker accepts new replicas and can write. Brokers that cannot write then
+// come last, like fenced ones.
+func otherAcceptsWrites(img *fsm.Image) bool {
+	for b := range img.Brokers() {
+		if b.Active() && b.AcceptsReplicas() && !b.Unwritable(fsm.UnassignedDirectory) {
+			return true
+		}
+	}
+	return false
 }
 
 func index(b bool) int {

@@ -144,7 +144,7 @@ func (w *world) cmdHeartbeat(d *datadriven.TestData) string {
 	req.BrokerEpoch = int64(o.number("epoch", int(req.GetBrokerEpoch())))
 	req.WantFence, req.WantShutDown, req.Goodbye = o.has("want-fence"), o.has("want-shut-down"), o.has("goodbye")
 	req.OfflineDirectories, req.CordonedDirectories = w.directories(o.list("offline")), w.directories(o.list("cordoned"))
-	req.UnwritableDirectories = w.directories(o.list("unwritable"))
+	req.UnwritableDirectories, req.DiskHung = w.directories(o.list("unwritable")), o.has("hung")
 	if req.GetGoodbye() {
 		w.stopped[id] = true
 	}

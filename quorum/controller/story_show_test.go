@@ -149,6 +149,9 @@ func registrationChangeText(c *metadatav1.BrokerRegistrationChange) string {
 	if c.UnwritableDirectories != nil {
 		said = append(said, "unwritable "+directoriesText(uuidsOf(c.GetUnwritableDirectories().GetUuids())))
 	}
+	if c.DiskHung != nil {
+		said = append(said, fmt.Sprintf("disk hung %t", c.GetDiskHung()))
+	}
 	if c.Hold != nil {
 		said = append(said, holdText(c.GetHold()))
 	}

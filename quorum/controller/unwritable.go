@@ -11,7 +11,7 @@ import (
 
 // reportsUnwritableChange reports whether a heartbeat has other unwritable directories than the registration.
 func reportsUnwritableChange(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
-	return !slices.Equal(among(b.Directories, req.GetUnwritableDirectories()), b.UnwritableDirectories)
+	return req.GetDiskHung() != b.DiskHung || !slices.Equal(among(b.Directories, req.GetUnwritableDirectories()), b.UnwritableDirectories)
 }
 
 // mayBeReplaced reports whether [RemoveUnwritable] can take leaderships from b. A hung disk keeps a broker from applying
@@ -54,32 +54,46 @@ func RemoveUnwritable(img *fsm.Image, env *Env) Decision[bool] {
 		if !ok || !slices.Contains(p.ISR, b.ID) || !b.Unwritable(p.DirectoryOf(b.ID)) {
 			continue
 		}
-		if c, ok := env.continueWithout(img, id, p, b.ID); ok {
+		c, ok := env.continueWithout(img, id, p, b.ID)
+		if !ok && b.DiskHung && p.Leader == b.ID {
+			c, ok = env.replaceHungLeader(img, id, p)
+		}
+		if ok {
 			records = append(records, changeRecord(c.record()))
 		}
 	}
-	why := reason("unwritable_left_isr", "broker %d has a full or hung disk, and enough other replicas can write", b.ID)
+	why := reason("unwritable_replaced", "broker %d has a full or hung disk, and other replicas can write", b.ID)
 	return Decision[bool]{Batches: env.batches(img, why, records)}
 }
 
 // continueWithout returns the change that removes a running broker from an ISR. It returns false unless
-// min.insync.replicas other members can write. A member that has stopped sending heartbeats does not count, even before it
-// is fenced.
+// min.insync.replicas other members can write.
 func (e *Env) continueWithout(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, broker int32) (*change, bool) {
-	c := e.leaveISR(img, id, p, []int32{broker}, nil)
-	writable := slices.DeleteFunc(slices.Clone(c.isr), func(member int32) bool {
-		b, ok := img.Broker(member)
-		return !ok || !c.mayLead(member) || b.Unwritable(p.DirectoryOf(member)) ||
-			!e.Liveness.disksSettled(member, e.Now) || !e.Liveness.CaughtUp(b, img.AppliedOffset(), e.Now)
-	})
-	if !c.enough(writable) {
-		return nil, false
-	}
+	c, writers := e.leaveISR(img, id, p, []int32{broker}, nil), e.otherWriters(img, &p, broker)
 	c.election = electOnline
 	if p.Leader == broker {
-		c.mayLead = func(member int32) bool { return slices.Contains(writable, member) }
+		c.mayLead = func(member int32) bool { return slices.Contains(writers, member) }
 	}
-	return c, c.after().Leader != noLeader // the change can complete a reassignment that removes the writable members
+	// The change can complete a reassignment that removes the writers.
+	return c, c.enough(writers) && c.after().Leader != noLeader
+}
+
+// replaceHungLeader returns the change that elects an ISR member that can write, and keeps the ISR. Consumers can then
+// read again, and other replicas can catch up.
+func (e *Env) replaceHungLeader(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) (*change, bool) {
+	writers := e.otherWriters(img, &p, p.Leader)
+	c := e.change(img, id, p, func(member int32) bool { return slices.Contains(writers, member) })
+	return c, c.after().Leader != noLeader
+}
+
+// otherWriters returns the ISR members besides broker that can write. One that has stopped sending heartbeats does not
+// count, even before it is fenced.
+func (e *Env) otherWriters(img *fsm.Image, p *fsm.Partition, broker int32) []int32 {
+	return slices.DeleteFunc(without(p.ISR, broker), func(member int32) bool {
+		b, ok := img.Broker(member)
+		return !ok || !b.Active() || !hasOnline(img, p, member) || b.Unwritable(p.DirectoryOf(member)) ||
+			!e.Liveness.disksSettled(member, e.Now) || !e.Liveness.CaughtUp(b, img.AppliedOffset(), e.Now)
+	})
 }
 
 // disksSettled reports whether a broker's unwritable directories have been the same for [fsm.UnwritableGrace].

@@ -41,6 +41,10 @@ func (s *stage) startApplications(admin *kadm.Client) (apps []*application, stop
 	for _, id := range s.idsForEveryBroker(admin.FindTxnCoordinators) {
 		apps = append(apps, &application{name: "transaction " + id, round: transact, options: []kgo.Opt{kgo.TransactionalID(id)}})
 	}
+	return s.start(apps...)
+}
+
+func (s *stage) start(apps ...*application) (_ []*application, stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	for _, a := range apps {
@@ -140,8 +144,15 @@ func transact(ctx context.Context, client *kgo.Client) error {
 	return client.EndTransaction(ctx, kgo.TryCommit)
 }
 
-// readAndCommit reads a record from every partition that was written after the call.
 func readAndCommit(ctx context.Context, client *kgo.Client) error {
+	if err := readToEnd(ctx, client); err != nil {
+		return err
+	}
+	return client.CommitUncommittedOffsets(ctx)
+}
+
+// readToEnd reads a record from every partition that was written after the call.
+func readToEnd(ctx context.Context, client *kgo.Client) error {
 	since, current := time.Now(), map[int32]bool{}
 	for len(current) < int(steady.partitions) {
 		fetches := client.PollFetches(ctx)
@@ -154,5 +165,5 @@ func readAndCommit(ctx context.Context, client *kgo.Client) error {
 			}
 		})
 	}
-	return client.CommitUncommittedOffsets(ctx)
+	return nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/cmd/localcluster"
@@ -48,7 +49,35 @@ func singleFaults() []singleFault {
 		{"disk hung", slow, diskFault((*harness.Disk).Freeze, (*harness.Disk).Thaw, victim)},
 		{"no inodes", slow, (*stage).useUpInodes},
 		{"read-only", slow, breakDisk((*harness.Disk).MakeReadOnly)},
+		{"flipped bit", slow, damage(flipBit)},
+		{"short segment", slow, damage(func(f *os.File, at int64) error { return f.Truncate(at) })},
 	}
+}
+
+// damage changes the middle of every log of steady that the victim leads.
+func damage(change func(segment *os.File, at int64) error) func(*stage) func() {
+	return func(s *stage) func() {
+		topic, err := s.views["b1"].Topic(s.t.Context(), steady.name)
+		s.must(err)
+		for _, p := range topic.Partitions {
+			if p.Leader == victimID {
+				id := fsm.PartitionID{Topic: topic.TopicID, Partition: p.Partition}
+				segment, err := os.OpenFile(s.segments(victimID, id)[0], os.O_RDWR, 0)
+				s.must(err)
+				s.must(errors.Join(change(segment, int64(len(s.logBytes(victimID, id))/2)), segment.Close()))
+			}
+		}
+		return func() {}
+	}
+}
+
+func flipBit(segment *os.File, at int64) error {
+	b := make([]byte, 1)
+	_, err := segment.ReadAt(b, at)
+	if b[0] ^= 1; err == nil {
+		_, err = segment.WriteAt(b, at)
+	}
+	return err
 }
 
 // useUpInodes also takes the inodes that the broker frees when a topic is deleted.
@@ -116,12 +145,16 @@ func (s *stage) survive(admin *kadm.Client, f singleFault) {
 	_, _, err = awaitRounds(ctx, apps)
 	s.must(err)
 
+	before, err := s.views["b1"].Topic(ctx, steady.name)
+	s.must(err)
 	s.examiner.log("fault: %s", f.name)
 	s.examiner.expect(f.name, site{victimID})
 	repair := f.inject(s)
 	injected := time.Now()
-	replaced := s.awaitVictimReplaced(ctx)
-	resumed, last, err := awaitRounds(ctx, apps)
+	replay, stopReplay := s.start(&application{name: "a new consumer", round: readToEnd, options: []kgo.Opt{kgo.ConsumeTopics(steady.name)}})
+	defer stopReplay()
+	replaced := s.awaitVictimReplaced(ctx, before.Partitions)
+	resumed, last, err := awaitRounds(ctx, append(replay, apps...))
 	repair()
 	s.must(errors.Join(replaced, err))
 	took := tenths(max(resumed.Sub(injected), clientTimeout))
@@ -136,15 +169,15 @@ func (s *stage) survive(admin *kadm.Client, f singleFault) {
 	s.awaitEqualReplicas(admin)
 }
 
-// awaitVictimReplaced waits until the victim leads no partition of steady. Some faults have no effect at first.
-func (s *stage) awaitVictimReplaced(ctx context.Context) error {
+// awaitVictimReplaced waits until the victim has lost its leaderships of steady. Some faults have no effect at first.
+func (s *stage) awaitVictimReplaced(ctx context.Context, before []kmsg.MetadataResponseTopicPartition) error {
 	return await(ctx, "other brokers lead", func(ctx context.Context) error {
 		topic, err := s.views["b1"].Topic(ctx, steady.name)
 		if err != nil {
 			return err
 		}
-		for _, p := range topic.Partitions {
-			if p.Leader == victimID {
+		for i, p := range topic.Partitions {
+			if p.Leader == victimID && p.LeaderEpoch == before[i].LeaderEpoch {
 				return fmt.Errorf("the victim leads partition %d", p.Partition)
 			}
 		}

@@ -26,7 +26,7 @@ const (
 var Lanes = []Lane{LaneQuorum, LaneBrokers, LanePartitions, LaneOperators}
 
 // failureReasons are the reason codes of the controller that mean a failure, whatever the batch changed.
-var failureReasons = []string{"session_expired", "probe_refused", "directory_failed", "directory_unwritable", "unwritable_left_isr", "leadership_offered"}
+var failureReasons = []string{"session_expired", "probe_refused", "directory_failed", "directory_unwritable", "unwritable_replaced", "leadership_offered"}
 
 // inLane reports whether the step appears in a lane.
 func (s *step) inLane(l Lane) bool {

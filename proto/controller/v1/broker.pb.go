@@ -731,6 +731,8 @@ type SessionRequest struct {
 	OfflineDirectories [][]byte `protobuf:"bytes,8,rep,name=offline_directories,json=offlineDirectories,proto3" json:"offline_directories,omitempty"`
 	// unwritable_directories is the complete list of online directories that are full or hang.
 	UnwritableDirectories [][]byte `protobuf:"bytes,12,rep,name=unwritable_directories,json=unwritableDirectories,proto3" json:"unwritable_directories,omitempty"`
+	// disk_hung is true if the cause is a hung disk. All online directories are then unwritable.
+	DiskHung bool `protobuf:"varint,13,opt,name=disk_hung,json=diskHung,proto3" json:"disk_hung,omitempty"`
 	// cordoned_directories is the complete list of directories that accept no new replicas.
 	CordonedDirectories [][]byte `protobuf:"bytes,9,rep,name=cordoned_directories,json=cordonedDirectories,proto3" json:"cordoned_directories,omitempty"`
 	// clock_ahead_ms is how far the broker's wall clock is at least ahead of this controller's, or behind if it is
@@ -834,6 +836,13 @@ func (x *SessionRequest) GetUnwritableDirectories() [][]byte {
 		return x.UnwritableDirectories
 	}
 	return nil
+}
+
+func (x *SessionRequest) GetDiskHung() bool {
+	if x != nil {
+		return x.DiskHung
+	}
+	return false
 }
 
 func (x *SessionRequest) GetCordonedDirectories() [][]byte {
@@ -1901,7 +1910,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
-	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\xe3\x03\n" +
+	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\x80\x04\n" +
 	"\x0eSessionRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12'\n" +
@@ -1912,7 +1921,8 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\agoodbye\x18\x06 \x01(\bR\agoodbye\x12\x1a\n" +
 	"\bsequence\x18\a \x01(\x03R\bsequence\x12/\n" +
 	"\x13offline_directories\x18\b \x03(\fR\x12offlineDirectories\x125\n" +
-	"\x16unwritable_directories\x18\f \x03(\fR\x15unwritableDirectories\x121\n" +
+	"\x16unwritable_directories\x18\f \x03(\fR\x15unwritableDirectories\x12\x1b\n" +
+	"\tdisk_hung\x18\r \x01(\bR\bdiskHung\x121\n" +
 	"\x14cordoned_directories\x18\t \x03(\fR\x13cordonedDirectories\x12$\n" +
 	"\x0eclock_ahead_ms\x18\n" +
 	" \x01(\x12R\fclockAheadMs\x12,\n" +

@@ -1820,8 +1820,10 @@ type RegisterBroker struct {
 	Hold BrokerHold `protobuf:"varint,11,opt,name=hold,proto3,enum=metadata.v1.BrokerHold" json:"hold,omitempty"`
 	// unwritable_directories lists the online directories that are full or hang.
 	UnwritableDirectories [][]byte `protobuf:"bytes,12,rep,name=unwritable_directories,json=unwritableDirectories,proto3" json:"unwritable_directories,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// disk_hung is true if the cause is a hung disk.
+	DiskHung      bool `protobuf:"varint,13,opt,name=disk_hung,json=diskHung,proto3" json:"disk_hung,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegisterBroker) Reset() {
@@ -1938,6 +1940,13 @@ func (x *RegisterBroker) GetUnwritableDirectories() [][]byte {
 	return nil
 }
 
+func (x *RegisterBroker) GetDiskHung() bool {
+	if x != nil {
+		return x.DiskHung
+	}
+	return false
+}
+
 // UnregisterBroker removes a broker's registration (Kafka's UnregisterBrokerRecord).
 type UnregisterBroker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2012,8 +2021,10 @@ type BrokerRegistrationChange struct {
 	Hold *BrokerHold `protobuf:"varint,7,opt,name=hold,proto3,enum=metadata.v1.BrokerHold,oneof" json:"hold,omitempty"`
 	// unwritable_directories lists the online directories that are full or hang.
 	UnwritableDirectories *DirectoryIDs `protobuf:"bytes,8,opt,name=unwritable_directories,json=unwritableDirectories,proto3,oneof" json:"unwritable_directories,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// disk_hung is the new state.
+	DiskHung      *bool `protobuf:"varint,9,opt,name=disk_hung,json=diskHung,proto3,oneof" json:"disk_hung,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BrokerRegistrationChange) Reset() {
@@ -2100,6 +2111,13 @@ func (x *BrokerRegistrationChange) GetUnwritableDirectories() *DirectoryIDs {
 		return x.UnwritableDirectories
 	}
 	return nil
+}
+
+func (x *BrokerRegistrationChange) GetDiskHung() bool {
+	if x != nil && x.DiskHung != nil {
+		return *x.DiskHung
+	}
+	return false
 }
 
 // Config sets or removes one config key (Kafka's ConfigRecord).
@@ -3900,7 +3918,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\aFeature\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tmin_level\x18\x02 \x01(\x05R\bminLevel\x12\x1b\n" +
-	"\tmax_level\x18\x03 \x01(\x05R\bmaxLevel\"\x87\x04\n" +
+	"\tmax_level\x18\x03 \x01(\x05R\bmaxLevel\"\xa4\x04\n" +
 	"\x0eRegisterBroker\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12%\n" +
 	"\x0eincarnation_id\x18\x02 \x01(\fR\rincarnationId\x12!\n" +
@@ -3914,11 +3932,12 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x14cordoned_directories\x18\n" +
 	" \x03(\fR\x13cordonedDirectories\x12+\n" +
 	"\x04hold\x18\v \x01(\x0e2\x17.metadata.v1.BrokerHoldR\x04hold\x125\n" +
-	"\x16unwritable_directories\x18\f \x03(\fR\x15unwritableDirectoriesB\a\n" +
+	"\x16unwritable_directories\x18\f \x03(\fR\x15unwritableDirectories\x12\x1b\n" +
+	"\tdisk_hung\x18\r \x01(\bR\bdiskHungB\a\n" +
 	"\x05_rack\"R\n" +
 	"\x10UnregisterBroker\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
-	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\"\xc3\x04\n" +
+	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\"\xf3\x04\n" +
 	"\x18BrokerRegistrationChange\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12\x1b\n" +
@@ -3927,13 +3946,16 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\vdirectories\x18\x05 \x01(\v2\x19.metadata.v1.DirectoryIDsH\x02R\vdirectories\x88\x01\x01\x12Q\n" +
 	"\x14cordoned_directories\x18\x06 \x01(\v2\x19.metadata.v1.DirectoryIDsH\x03R\x13cordonedDirectories\x88\x01\x01\x120\n" +
 	"\x04hold\x18\a \x01(\x0e2\x17.metadata.v1.BrokerHoldH\x04R\x04hold\x88\x01\x01\x12U\n" +
-	"\x16unwritable_directories\x18\b \x01(\v2\x19.metadata.v1.DirectoryIDsH\x05R\x15unwritableDirectories\x88\x01\x01B\t\n" +
+	"\x16unwritable_directories\x18\b \x01(\v2\x19.metadata.v1.DirectoryIDsH\x05R\x15unwritableDirectories\x88\x01\x01\x12 \n" +
+	"\tdisk_hung\x18\t \x01(\bH\x06R\bdiskHung\x88\x01\x01B\t\n" +
 	"\a_fencedB\x19\n" +
 	"\x17_in_controlled_shutdownB\x0e\n" +
 	"\f_directoriesB\x17\n" +
 	"\x15_cordoned_directoriesB\a\n" +
 	"\x05_holdB\x19\n" +
-	"\x17_unwritable_directories\"\xaa\x01\n" +
+	"\x17_unwritable_directoriesB\f\n" +
+	"\n" +
+	"_disk_hung\"\xaa\x01\n" +
 	"\x06Config\x12D\n" +
 	"\rresource_type\x18\x01 \x01(\x0e2\x1f.metadata.v1.ConfigResourceTypeR\fresourceType\x12#\n" +
 	"\rresource_name\x18\x02 \x01(\tR\fresourceName\x12\x10\n" +
