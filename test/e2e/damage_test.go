@@ -112,6 +112,7 @@ func (d *damageTest) check() {
 	if !slices.Equal(got, d.values) {
 		d.t.Fatalf("read %.17q, want %.17q", got, d.values)
 	}
+	d.admin = kadm.NewClient(d.client()) // the old one has cached coordinators, and b1 may be down
 	harness.Eventually(d.t, patience, "the group has its offset", func() error {
 		offsets, err := d.admin.FetchOffsets(ctx, "g")
 		if err = errors.Join(err, offsets.Error()); err == nil && offsets["t"][0].At != d.offset {
