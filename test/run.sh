@@ -103,6 +103,10 @@ suite() {
 		verbose 20m TestWipedNodeVotesAgainByItself ./quorum -join-seeds 50
 		verbose 20m TestWipedControllerJoinsByItselfOverTLS ./test/operations -test.count 3 -join-limit 30s
 		;;
+	long/sessions) ## check that no broker is fenced by TURN=10m of full load, or by starts with SIZES=50000 partitions (needs Linux)
+		SYSTEMS=skiff LOADS=${LOADS:-produce-16k} ROUNDS=1 TURN=${TURN:-10m} compare_brokers brokers
+		SIZES=${SIZES:-50000} MEASURE=failover,restart RECORDS=1 OUT= suite bench/growth
+		;;
 	long/race) ## run the suites of test/ under the race detector (needs a C compiler)
 		build_skiff
 		PKG=./test/... report with_race -p 1 -timeout 60m
@@ -152,6 +156,9 @@ suite() {
 		;;
 	bench/brokers) ## compare produce, consume and latency with Apache Kafka and the bare copies (DURABLE=1, LOADS, TURN=10s, OUT, PAGE=1, ARGS=-help; needs java and mvn)
 		if [[ ${DURABLE:-0} == 1 ]]; then compare_brokers durable; else compare_brokers brokers; fi
+		;;
+	bench/failures) ## compare how long a killed or frozen broker or controller stops clients, beside Apache Kafka (LOADS, ROUNDS=3, OUT, PAGE=1; needs java and mvn)
+		compare_brokers failures
 		;;
 	bench/growth) ## measure what 1,000 to 50,000 partitions cost a broker (SIZES=1000,10000, MEASURE=topic, RECORDS=0, SKIFF_BIN, OUT=page.md; needs Linux)
 		TAGS= verbose 120m TestGrowth ./test/bench/growth -sizes "${SIZES:-1000,10000,50000}" -measure "${MEASURE:-}" \

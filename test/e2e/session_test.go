@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -88,7 +89,11 @@ func TestTwoBrokersThatAreBrieflyCutFromTheQuorumAreNotFenced(t *testing.T) {
 	began := time.Now()
 	c.Sever("c1", "b1", "b2")
 	span(t, 5*time.Second-time.Since(began))
-	c.Heal("c1")
+	for _, name := range []string{"b1", "b2"} { // Heal takes longer, and TCP retransmits for the last time after 6 s
+		if err := errors.Join(c.Wires().Pass("c1", name), c.Wires().Pass(name, "c1")); err != nil {
+			t.Fatal(err)
+		}
+	}
 	span(t, controller.LongSessionTimeout+time.Second-time.Since(began))
 	check()
 }

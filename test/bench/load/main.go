@@ -86,7 +86,7 @@ func run(args []string) error {
 
 func parse(args []string) (o options, _ error) {
 	flags := flag.NewFlagSet("load", flag.ContinueOnError)
-	name := flags.String("suite", "brokers", "brokers, durable or transactions")
+	name := flags.String("suite", "brokers", "brokers, durable, transactions or failures")
 	loads := flags.String("loads", "", "run only these loads of the suite, `NAME,...`; an unknown name lists them")
 	systems := flags.String("systems", "skiff,kafka,limit", "run only these systems; limit is the bare copies")
 	flags.StringVar(&o.skiff, "skiff", "bin/skiff", "the `BINARY` to measure")
@@ -106,7 +106,7 @@ func parse(args []string) (o options, _ error) {
 	}
 	i := slices.IndexFunc(suites, func(s *suite) bool { return s.name == *name })
 	if i < 0 {
-		return o, fmt.Errorf("unknown suite %q: expected brokers, durable or transactions", *name)
+		return o, fmt.Errorf("unknown suite %q: expected brokers, durable, transactions or failures", *name)
 	}
 	o.suite = suites[i]
 	o.rounds = cmp.Or(o.rounds, o.suite.rounds)

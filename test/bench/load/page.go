@@ -65,7 +65,10 @@ func (s *suite) checkComplete(all results) error {
 			for _, r := range all.of(l.name, side.name) {
 				seconds += r.Seconds
 			}
-			if seconds < publishedSecondsMin {
+			if s.faults && len(all.of(l.name, side.name)) < s.rounds {
+				return fmt.Errorf("%s has fewer than %d rounds on %s; remove its lines from the file of -out, and run it again", l.name, s.rounds, side.name)
+			}
+			if !s.faults && seconds < publishedSecondsMin {
 				return fmt.Errorf("%s ran for %.1f s on %s, expected at least %d s; remove its lines from the file of -out, and run it with all systems and longer turns",
 					l.name, seconds, side.name, publishedSecondsMin)
 			}

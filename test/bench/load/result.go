@@ -35,6 +35,9 @@ type machine struct {
 }
 
 func (m machine) warmUp() string {
+	if m.WarmSeconds == 0 {
+		return "Kafka was not warmed up."
+	}
 	if m.WarmAgreed {
 		return fmt.Sprintf("Kafka was warmed up for %.0f s, until two rounds agreed.", m.WarmSeconds)
 	}

@@ -102,7 +102,7 @@ func (r *runner) warmKafka(ctx context.Context) error {
 			loads = append(loads, l)
 		}
 	}
-	if len(loads) == 0 {
+	if len(loads) == 0 || r.suite.faults {
 		return nil
 	}
 	span := max(r.turn/2, warmRoundTurns*r.turn/time.Duration(len(loads)))
@@ -141,6 +141,9 @@ func agree(previous, next results) bool {
 //
 // The topics exist only meanwhile, because even an idle topic of 1,000 partitions delays every fetch of Kafka's followers.
 func (r *runner) measure(ctx context.Context, l load, rounds int, span time.Duration) (all results, _ error) {
+	if r.suite.faults {
+		return r.measureFault(ctx, l)
+	}
 	var topics []*topic
 	for _, s := range l.sides {
 		t := newTopic(r.running[s.system], l, s)
@@ -186,7 +189,7 @@ func (r *runner) takeTurn(ctx context.Context, t *topic, span time.Duration) (re
 	if err != nil {
 		return turn, err
 	}
-	if err := turn.measure(ctx, t, span); err != nil {
+	if err := errors.Join(turn.measure(ctx, t, span), t.system.checkSessions()); err != nil {
 		return turn, err
 	}
 	if err := t.release(ctx); err != nil {

@@ -29,8 +29,10 @@ type suite struct {
 	rounds int
 	// ownDisks gives each broker its own file system, so that its syncs do not wait for the data of the others.
 	ownDisks bool
-	loads    []load
-	rows     []row
+	// faults is true if each load is a fault, and has no workload.
+	faults bool
+	loads  []load
+	rows   []row
 	// panels are the rows of the suite's chart, if it has one.
 	panels []panel
 }
@@ -39,6 +41,7 @@ type suite struct {
 type load struct {
 	name, title string
 	work        workload
+	fault       fault
 	sides       []side
 	// partitions is the size of the topic; 0 means fewPartitions.
 	partitions int
@@ -86,7 +89,7 @@ var (
 	durableWithSkiff = []side{onDurable, onSkiff}
 )
 
-var suites = []*suite{brokersSuite, durableSuite, transactionsSuite}
+var suites = []*suite{brokersSuite, durableSuite, transactionsSuite, failuresSuite}
 
 var brokersSuite = &suite{
 	name: "brokers", rounds: 3,

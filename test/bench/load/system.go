@@ -44,6 +44,8 @@ type system struct {
 	// servers are the processes whose CPU time counts.
 	servers []int
 	logs    []string
+	// nodes has the brokers and controllers by id.
+	nodes map[int32]*node
 
 	// The bare copies have ports. The other systems have addresses and a client.
 	ports     []int32
@@ -61,11 +63,12 @@ func (s *system) start(ctx context.Context, o options) (err error) {
 			return err
 		}
 	}
+	s.nodes = map[int32]*node{}
 	switch s.name {
 	case limit:
 		return s.startBare()
 	case kafka:
-		err = s.startKafka()
+		err = s.startKafka(ctx, o.suite)
 	case before:
 		err = s.startSkiff(ctx, o.before)
 	default:
@@ -156,52 +159,84 @@ func (s *system) startSkiff(ctx context.Context, binary string) error {
 		return json.Unmarshal(text, &ready)
 	})
 	s.addresses = ready.BootstrapServers
-	for _, node := range ready.Nodes {
-		s.servers, s.logs = append(s.servers, node.PID), append(s.logs, node.Log)
+	for _, n := range ready.Nodes {
+		s.servers, s.logs = append(s.servers, n.PID), append(s.logs, n.Log)
+		s.nodes[n.ID] = &node{pid: n.PID, address: n.Addresses[0], restart: func(ctx context.Context) (int, error) {
+			up, err := localcluster.NewClient(data)
+			if err != nil {
+				return 0, err
+			}
+			started, err := up.Do(ctx, n.Name, localcluster.Restart, false)
+			if err == nil && started.PID <= 0 {
+				err = fmt.Errorf("%s is %s after its restart", n.Name, started.State)
+			}
+			return started.PID, err
+		}}
 	}
 	return err
 }
 
-// startKafka starts one controller and three brokers, with the JVM settings of Kafka's start script.
-func (s *system) startKafka() error {
+// startKafka starts three brokers and one controller, or three for a suite of faults.
+func (s *system) startKafka(ctx context.Context, of *suite) error {
 	jars, _ := filepath.Glob(filepath.Join(s.jars, "kafka-clients-*.jar")) // the pattern is valid
 	if len(jars) == 0 {
 		return fmt.Errorf("%s has no jars of Kafka; `make bench SUITE=brokers` downloads them", s.jars)
 	}
 	s.version = "Kafka " + strings.TrimSuffix(strings.TrimPrefix(filepath.Base(jars[0]), "kafka-clients-"), ".jar")
-	var controller string
-	for id := range replicas + 1 {
+	ids := []int32{101, 1, 2, 3}
+	if of.faults {
+		ids = append([]int32{103, 102}, ids...)
+	}
+	var voters []string
+	for _, id := range ids {
 		address, err := freeport.Address()
 		if err != nil {
 			return err
 		}
-		role, listener, heap, dir := "controller", "CONTROLLER", "512m", filepath.Join(s.disks.work, "controller")
-		if id == 0 {
-			controller = address
-		} else {
-			role, listener, heap, dir = "broker", "PLAINTEXT", "1g", s.dir(id-1)
-			s.addresses = append(s.addresses, address)
+		s.nodes[id] = &node{address: address}
+		if id > replicas {
+			voters = append(voters, fmt.Sprint(id, "@", address))
 		}
-		settings := append([]string{
-			fmt.Sprint("node.id=", id), "process.roles=" + role, "listeners=" + listener + "://" + address, "log.dirs=" + dir,
-			"controller.quorum.voters=0@" + controller, "controller.listener.names=CONTROLLER",
-			"log.segment.delete.delay.ms=1000", "log.initial.task.delay.ms=1000",
-		}, commonSettings...)
-		config := filepath.Join(s.disks.work, fmt.Sprintf("kafka-%d.properties", id))
-		if err := os.WriteFile(config, []byte(strings.Join(settings, "\n")), 0o600); err != nil {
+	}
+	for _, id := range ids {
+		if err := s.startKafkaNode(ctx, id, voters); err != nil {
 			return err
 		}
-		if err := execute("java", "-cp", s.classPath(), "kafka.tools.StorageTool", "format", "-t", "c2tpZmYtYmVuY2gtMDAwMQ", "-c", config); err != nil {
-			return err
-		}
+	}
+	return nil
+}
+
+// startKafkaNode uses the JVM settings of Kafka's start script.
+func (s *system) startKafkaNode(ctx context.Context, id int32, voters []string) (err error) {
+	n := s.nodes[id]
+	role, listener, heap, dir := "controller", "CONTROLLER", "512m", filepath.Join(s.disks.work, fmt.Sprint("controller-", id))
+	if id <= replicas {
+		role, listener, heap, dir = "broker", "PLAINTEXT", "1g", s.dir(int(id)-1)
+		s.addresses = append(s.addresses, n.address)
+	}
+	settings := append([]string{
+		fmt.Sprint("node.id=", id), "process.roles=" + role, "listeners=" + listener + "://" + n.address, "log.dirs=" + dir,
+		"controller.quorum.voters=" + strings.Join(voters, ","), "controller.listener.names=CONTROLLER",
+		"log.segment.delete.delay.ms=1000", "log.initial.task.delay.ms=1000",
+	}, commonSettings...)
+	config := filepath.Join(s.disks.work, fmt.Sprintf("kafka-%d.properties", id))
+	if err := os.WriteFile(config, []byte(strings.Join(settings, "\n")), 0o600); err != nil {
+		return err
+	}
+	if err := execute("java", "-cp", s.classPath(), "kafka.tools.StorageTool", "format", "-t", "c2tpZmYtYmVuY2gtMDAwMQ", "-c", config); err != nil {
+		return err
+	}
+	n.restart = func(context.Context) (int, error) {
 		cmd := exec.Command("java", "-Xms"+heap, "-Xmx"+heap, "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
 			"-XX:InitiatingHeapOccupancyPercent=35", "-cp", s.classPath(), "kafka.Kafka", config)
 		if err := s.spawn(cmd); err != nil {
-			return err
+			return 0, err
 		}
-		s.servers = append(s.servers, cmd.Process.Pid)
+		return cmd.Process.Pid, nil
 	}
-	return nil
+	n.pid, err = n.restart(ctx)
+	s.servers = append(s.servers, n.pid)
+	return err
 }
 
 func (s *system) classPath() string { return filepath.Join(s.jars, "*") }
@@ -250,6 +285,15 @@ func (s *system) usage() (sum measure.Usage, _ error) {
 		sum.CPU, sum.ResidentBytes = sum.CPU+u.CPU, sum.ResidentBytes+u.ResidentBytes
 	}
 	return sum, nil
+}
+
+// checkSessions fails if a broker of Skiff has been fenced for missed heartbeats. No load may cause that.
+func (s *system) checkSessions() error {
+	lines, err := measure.ExpiredSessions(s.logs...)
+	if len(lines) > 0 {
+		return fmt.Errorf("a healthy broker was fenced: %s", lines[0])
+	}
+	return err
 }
 
 // printLogs prints the end of each log.

@@ -87,6 +87,9 @@ const tree = "../../.."
 func TestPageGetsEveryRowOfACompleteRunAndNoShortOne(t *testing.T) {
 	for _, s := range suites {
 		all := complete(s, publishedSecondsMin)
+		if s.faults {
+			all = slices.Repeat(all, s.rounds)
+		}
 		files, err := s.files(tree, all)
 		if err != nil {
 			t.Fatal(err)
