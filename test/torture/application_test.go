@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // clientTimeout is how long an application waits for a connection or a response.
@@ -54,9 +56,12 @@ func (s *stage) start(apps ...*application) (_ []*application, stop func()) {
 	return apps, func() { cancel(); running.Wait() }
 }
 
+// impatientClient bootstraps from the healthy brokers, as through a load balancer. franz-go keeps asking its seeds in turn,
+// and a frozen one would cost two timeouts each time.
 func (s *stage) impatientClient() []kgo.Opt {
+	seeds := slices.Delete(s.cluster.BootstrapServers(), victimID-1, victimID)
 	return []kgo.Opt{
-		kgo.SeedBrokers(s.cluster.BootstrapServers()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.DialTimeout(clientTimeout), kgo.RequestTimeoutOverhead(clientTimeout), kgo.ProduceRequestTimeout(clientTimeout / 10),
 		kgo.FetchMaxWait(clientTimeout / 10), kgo.MetadataMinAge(2 * pollInterval), kgo.DisableClientMetrics(),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 2 * pollInterval }),
@@ -90,7 +95,7 @@ func (a *application) run(ctx context.Context) {
 		keep := context.AfterFunc(ctx, client.Close) // the client does not give up a request that is in flight
 		for ; ctx.Err() == nil && (err == nil || len(client.GetConsumeTopics()) > 0); rest(ctx, 2*pollInterval) {
 			began := time.Now()
-			err = a.round(ctx, client)
+			err = a.runRound(ctx, client)
 			a.mu.Lock()
 			if a.err = err; err == nil {
 				if time.Since(last) > clientTimeout {
@@ -104,6 +109,22 @@ func (a *application) run(ctx context.Context) {
 			client.Close()
 		}
 	}
+}
+
+// runRound asks for the list of brokers while a round is overdue. Otherwise franz-go retries a frozen coordinator for 30 s,
+// because its port still accepts connections.
+func (a *application) runRound(ctx context.Context, client *kgo.Client) error {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	overdue, cancel := context.WithCancel(ctx)
+	defer cancel()
+	asking.Go(func() {
+		for rest(overdue, clientTimeout); overdue.Err() == nil; rest(overdue, clientTimeout/4) {
+			// The request may go to the frozen broker. The next one then asks another.
+			go func() { _, _ = client.Request(overdue, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}) }()
+		}
+	})
+	return a.round(ctx, client)
 }
 
 // awaitRounds waits until every application has completed a new round. It returns the end of the last stall, and which
