@@ -236,7 +236,7 @@ func TestDoctorChecksTheCertificateOfEveryListener(t *testing.T) {
 	})
 }
 
-// A damaged record batch on the leader fails the follower's checksum each time.
+// A damaged record batch in the only in-sync replica fails the follower's fetch each time.
 func TestAFollowerThatKeepsFailingIsInTheLogTheMetricsAndDoctor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
@@ -255,7 +255,7 @@ func TestAFollowerThatKeepsFailingIsInTheLogTheMetricsAndDoctor(t *testing.T) {
 		produce(t, c, "orders", 0, []byte("intact"))
 		repair := replaceInLogs(t, leader.Dir, "intact", "broken")
 		c.Start(follower)
-		checkDoctor(t, c, ProblemReplication, fmt.Sprintf("broker %d cannot copy orders-0 from broker %d", follower.ID, leader.ID))
+		checkDoctor(t, c, ProblemDisk, fmt.Sprintf("broker %d cannot use its replica of orders-0: damaged at offset 0", leader.ID))
 		if n := follower.Status().Replicas.FetchFailing; n != 1 {
 			t.Errorf("the metric counts %d failing partitions", n)
 		}

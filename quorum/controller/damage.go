@@ -13,7 +13,8 @@ import (
 //
 // A report counts only in its partition epoch. So of two replicas that ask for a repair together, only one leaves the ISR.
 func (e *Env) demoteDamaged(img *fsm.Image, broker int32, items []*controllerv1.DamagedReplica) Decision[*controllerv1.AlterPartitionsResponse] {
-	v := newView(img)
+	v, now := newView(img), e.Now
+	d := Decision[*controllerv1.AlterPartitionsResponse]{Reply: &controllerv1.AlterPartitionsResponse{}}
 	var records []*metadatav1.Record
 	for _, item := range items {
 		topic, err := fsm.UUIDFromBytes(item.GetTopicId())
@@ -25,10 +26,14 @@ func (e *Env) demoteDamaged(img *fsm.Image, broker int32, items []*controllerv1.
 		if rec := e.demote(img, id, was, broker, item); rec != nil {
 			v.changed[id] = after(was, rec)
 			records = append(records, changeRecord(rec))
+			if slices.Contains(v.changed[id].ISR, broker) { // the repair must wait, and a preferred election would undo this
+				d.Update = func(s *SoftState) { s.Liveness.noteOffer(broker, now) }
+			}
 		}
 	}
 	why := reason("replica_damaged", "broker %d reported damage, or a cut by recovery, in %s", broker, counted(len(records), "log"))
-	return Decision[*controllerv1.AlterPartitionsResponse]{Batches: e.batches(img, why, records), Reply: &controllerv1.AlterPartitionsResponse{}}
+	d.Batches = e.batches(img, why, records)
+	return d
 }
 
 // demote returns the change for one report, or nil.

@@ -155,7 +155,7 @@ func (m *moving) endLoweredGrowth() (batches []*metadatav1.Batch) {
 func checkTargetReplicas(topic string, configs map[string]string) *controllerv1.Error {
 	if _, set := configs[topicconfig.TargetReplicas]; set && !slices.Contains(internalTopics, topic) {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
-			"%s is only for the topics %v; add replicas to %s with `skiff reassign plan --replication-factor`", topicconfig.TargetReplicas, internalTopics, topic)
+			"%s is only for the topics %v; add replicas to %s with `skiff reassign plan --replication-factor 3`", topicconfig.TargetReplicas, internalTopics, topic)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ type contact struct {
 	shutdownOffset int64
 	// disksChanged is when this controller last recorded a change of the broker's unwritable directories, or zero.
 	disksChanged time.Time
-	// offered is when the broker last gave up a leadership for lack of followers. It gets none back for offerPause.
+	// offered is when the broker last gave up a leadership that it could not serve. It gets none back for offerPause.
 	offered    time.Time
 	offerPause time.Duration
 }

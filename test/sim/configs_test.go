@@ -26,7 +26,7 @@ func (s *Sim) setMinISR(topic, value string) {
 	askController(s, opOf(s, controller.AlterConfigs, req, "test", "AlterConfigs"))
 }
 
-// First min.insync.replicas grows from 1 to 2. Then the ISR shrinks to a leader that has
+// First min.insync.replicas grows from 1 to 3. Then the ISR shrinks to a leader that has
 // not seen the change. The removed replicas are eligible to lead, so the leader must not acknowledge records without
 // them (I17).
 func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
@@ -43,7 +43,7 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	p := s.check.parts[id]
 	leader := s.brokerByID(p.leader)
 	leader.stream, leader.heardAt, leader.ctrl = nil, s.agenda.now+int64(time.Hour), s.raft.leader // stall its metadata stream
-	s.setMinISR("data1", "2")
+	s.setMinISR("data1", "3") // with 2, the followers would take over the leadership
 	for _, other := range s.brokers {
 		s.net.cutWay(&leader.proc, &other.proc, 1)
 	}

@@ -107,16 +107,16 @@ func strayRecords(held *controllerv1.ListStraysResponse) (lines []string) {
 	const when = "24 hours after the confirmation (the default of log.stray.retention.ms), or earlier if disk space is low"
 	for _, t := range held.GetTopics() {
 		s := summariseStray(t)
-		what, command := "is not in the restored metadata", "undelete --id "+s.ID // another topic may have had the same name
+		what, command := "is not in the restored metadata", fmt.Sprintf("skiff topic undelete --id %s", s.ID) // another topic may have had the same name
 		switch {
 		case fsm.IsInternalTopic(s.Name): // see reportInternalTopic
 			continue
 		case s.Known > 0:
-			what, command = "has partitions that are not in the restored metadata", fmt.Sprintf("alter %s --partitions %d", s.Name, s.Partitions)
+			what, command = "has partitions that are not in the restored metadata", fmt.Sprintf("skiff topic alter %s --partitions %d", s.Name, s.Partitions)
 		case s.Name == "":
 			command += " --name NAME"
 		}
-		lines = append(lines, fmt.Sprintf("topic %s %s: brokers delete these records %s; to keep them, confirm and then run `skiff topic %s`", cmp.Or(s.Name, s.ID), what, when, command))
+		lines = append(lines, fmt.Sprintf("topic %s %s: brokers delete these records %s; to keep them, confirm and then run `%s`", cmp.Or(s.Name, s.ID), what, when, command))
 	}
 	if missing := held.GetMissingBrokers(); len(missing) > 0 {
 		lines = append(lines, fmt.Sprintf("brokers %s have not reported, and may have newer topics that they will delete; start them and check `skiff topic undelete --list`", ids(missing)))
