@@ -156,7 +156,7 @@ func (b *Broker) words() words {
 		{"listeners", strings.TrimSpace(describeListeners(b.Listeners))}, {"rack", strings.TrimSpace(describeRack(b))},
 		{"directories", listWords(b.Directories)}, {"features", featureWords(b.Features)},
 		{"cordoned directories", listWords(b.CordonedDirectories)}, {"hold", b.holdWord()},
-		{"unwritable directories", listWords(b.UnwritableDirectories)}, {"disk hung", fmt.Sprint(b.DiskHung)},
+		{"unwritable directories", listWords(b.UnwritableDirectories)}, {"disk hung", flagWord(b.DiskHung)},
 	}
 }
 

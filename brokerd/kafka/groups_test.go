@@ -147,7 +147,7 @@ func TestFindCoordinator(t *testing.T) {
 	eachVersion(t, findCoordinatorAPI.served, func(t *testing.T, version int16) {
 		ts := newTestServer(t, nil)
 		ts.setImage(withTopic(t, ts.image(), fsm.OffsetsTopic, 9, testPartition{replicas: []int32{1, 2}, isr: []int32{1, 2}, leader: 2}))
-		for kind, want := range map[int8]*kerr.Error{0: nil, 1: kerr.TransactionalIDAuthorizationFailed, 2: kerr.InvalidRequest} {
+		for kind, want := range map[int8]*kerr.Error{0: nil, 1: kerr.CoordinatorNotAvailable, 2: kerr.InvalidRequest} {
 			if version == 0 && kind != 0 {
 				continue // version 0 asks for groups only
 			}

@@ -193,7 +193,7 @@ func TestInitProducerIDRefuses(t *testing.T) {
 	}
 	transactional := kmsg.NewPtrInitProducerIDRequest()
 	transactional.TransactionalID = kmsg.StringPtr("tx")
-	if got := ask[*kmsg.InitProducerIDResponse](t, ts, transactional, 4); got.ErrorCode != kerr.TransactionalIDAuthorizationFailed.Code {
+	if got := ask[*kmsg.InitProducerIDResponse](t, ts, transactional, 4); got.ErrorCode != kerr.NotCoordinator.Code {
 		t.Errorf("transactional: %+v", got)
 	}
 	half := kmsg.NewPtrInitProducerIDRequest()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,7 +48,11 @@ func (k tool) fails(code string, words string, args ...string) {
 func (k tool) warns(words string, args ...string) {
 	k.t.Helper()
 	var stdout, stderr bytes.Buffer
-	code := command.Main(append(args, "--data", k.c.Dir()), &stdout, &stderr)
+	dir := "--data"
+	if slices.Contains(args, "brokerd") {
+		dir = "--data-dir"
+	}
+	code := command.Main(append(args, dir, k.c.Dir()), &stdout, &stderr)
 	if code != 0 || !strings.Contains(stderr.String(), words) {
 		k.t.Errorf("%q: want exit status 0 and %q, got %d, %q", args, words, code, stderr.String())
 	}

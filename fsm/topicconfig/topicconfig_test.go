@@ -25,7 +25,7 @@ func image(t *testing.T, topic, cluster map[string]string) *fsm.Image {
 	id := fsm.UUID{3}
 	records := []*metadatav1.Record{
 		{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "foo", TopicId: id.Bytes()}}},
-		{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1}, Isr: []int32{1}, Leader: -1}}},
+		{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{TopicId: id.Bytes(), Replicas: []int32{1}, EligibleLeaderReplicas: []int32{1}, Leader: -1}}},
 	}
 	add := func(kind metadatav1.ConfigResourceType, name string, configs map[string]string) {
 		for key, value := range configs {

@@ -94,6 +94,11 @@ func change(edit func(*metadatav1.PartitionChange)) *metadatav1.Record {
 	return &metadatav1.Record{Kind: &metadatav1.Record_PartitionChange{PartitionChange: p}}
 }
 
+// loseLastMember moves broker 1 from the ISR to the ELR.
+func loseLastMember(p *metadatav1.PartitionChange) {
+	p.Leader, p.Isr, p.EligibleLeaderReplicas, p.LastKnownElr = proto.Int32(-1), idList(), idList(1), idList(1)
+}
+
 func idList(list ...int32) *metadatav1.BrokerIDs { return &metadatav1.BrokerIDs{Ids: list} }
 
 func (c *cluster) partition() Explanation {
@@ -155,7 +160,7 @@ func TestAReplicaThatIsBehind(t *testing.T) {
 func TestALeaderlessPartition(t *testing.T) {
 	c := newCluster(t)
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1) }))
-	c.fence(1, true, "its session ended", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(-1) }))
+	c.fence(1, true, "its session ended", change(loseLastMember))
 	want(t, c.partition(), false,
 		[]string{"only replicas [1] can lead without losing records"},
 		[]string{"broker 1 must come back: broker 1 was fenced at metadata offset 12: its session ended", "the longest log of brokers [2 3]"})
@@ -238,7 +243,7 @@ func TestAnUnregisteredBroker(t *testing.T) {
 func TestABrokerThatAloneHasRecords(t *testing.T) {
 	c := newCluster(t)
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1) }))
-	c.fence(1, true, "its session ended", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(-1) }))
+	c.fence(1, true, "its session ended", change(loseLastMember))
 	want(t, Broker(c.f, 1), false,
 		[]string{"its session ended", "broker 1 has the only complete copy of 1 partition, including orders-0"},
 		[]string{"send heartbeats", "applied the metadata", "accept the loss with `skiff broker unregister 1 --keep-certificate`"})

@@ -100,6 +100,8 @@ func (c *cluster) elect() {
 	id, directory, incarnation := int32(101+c.term%3), fsm.UUID{0xd0, byte(c.term % 3), 1}, fsm.UUID{0xe0, byte(c.term), 1}
 	c.core = active.NewCore(active.Config{
 		NodeID: id, DirectoryID: directory, IncarnationID: incarnation, Image: func() *fsm.Image { return c.img },
+		// With a shorter timeout, each tick would look like a pause of the controller, and no session would expire.
+		SessionTimeout: controller.LongSessionTimeout,
 		Env: func() *controller.Env {
 			return &controller.Env{Now: c.now, Rand: c.dice, Limits: controller.DefaultLimits(), Defaults: c.defaults}
 		},
