@@ -38,7 +38,7 @@ func CreateAcls(img *fsm.Image, env *Env, req *controllerv1.CreateAclsRequest) D
 	reply := &controllerv1.CreateAclsResponse{}
 	var records []*metadatav1.Record
 	for _, entry := range req.GetEntries() {
-		a, err := checkACL(img, entry)
+		a, err := checkACL(entry)
 		reply.Results = append(reply.Results, &controllerv1.CreateAclResult{Error: err})
 		if err != nil || there[a] {
 			continue
@@ -58,7 +58,7 @@ func CreateAcls(img *fsm.Image, env *Env, req *controllerv1.CreateAclsRequest) D
 }
 
 // checkACL parses and validates a new entry, like Kafka's AclControlManager and AclApis.
-func checkACL(img *fsm.Image, entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Error) {
+func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Error) {
 	a, err := fsm.ACLFromProto(entry)
 	switch {
 	case err != nil || !a.ID.IsZero():

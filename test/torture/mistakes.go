@@ -167,11 +167,3 @@ func (r *mistakeRun) startLoad() (check func()) {
 		r.t.Logf("%d records acknowledged, %d read", len(work.acked()), len(read))
 	}
 }
-
-// skiff repeats a command until it succeeds.
-func (r *run) skiff(ctx context.Context, args ...string) error {
-	return await(ctx, "the command succeeds", func(context.Context) error {
-		_, err := r.system.cluster.Skiff(args...)
-		return err
-	})
-}
