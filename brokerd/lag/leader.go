@@ -14,8 +14,7 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// deniedPause is the pause after a broker has denied a request. An older version wants Describe on each topic, which
-// brokers do not have, and each attempt adds lines to its audit log.
+// deniedPause is the pause after a broker has denied a request. Each attempt adds lines to its audit log.
 const deniedPause = 10 * time.Minute
 
 // leader is the connection to one process of another broker. One goroutine at a time uses it.

@@ -41,7 +41,6 @@ const (
 )
 
 // A follower reports its free space in the partition's byte limit of each Fetch request, like a TCP receive window.
-// A leader of an older release treats these values as ordinary limits.
 const (
 	// fetchBytesLow asks the leader to refuse producers.
 	fetchBytesLow = fetchPartitionBytesMax - 1
@@ -226,7 +225,7 @@ func (p *Partition) checkSpace(urgent bool, v view) error {
 }
 
 // copyRecords appends fetched batches as a follower. It returns ErrNoSpace if they must wait. The disk may have filled
-// up since the fetch was sent, and a leader of an older release sends one batch even to a paused follower.
+// up since the fetch was sent.
 func (p *Partition) copyRecords(records []byte, leaderEpoch int32) error {
 	if len(records) == 0 {
 		return nil

@@ -165,7 +165,7 @@ func (s *Store) describe(n Name) (Stray, error) {
 	return st, nil
 }
 
-// infoOf returns a stray's info, or false if the file is missing or invalid. Older versions did not write it.
+// infoOf returns a stray's info, or false if the file is missing or invalid.
 func (s *Store) infoOf(n Name) (info, bool) {
 	name := n.String()
 	s.mu.Lock()

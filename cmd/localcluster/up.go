@@ -371,7 +371,7 @@ func (c *cluster) findRemoved(ctx context.Context) bool {
 	}
 	for _, asked := range c.ofRole(Quorum) {
 		status, err := FetchStatus(ctx, asked.spec)
-		if err != nil || status.QuorumStatus == nil || !status.Active || len(status.Members) == 0 { // older builds list no members
+		if err != nil || status.QuorumStatus == nil || !status.Active || len(status.Members) == 0 {
 			continue
 		}
 		c.removed = map[*node]bool{}
