@@ -3,6 +3,7 @@ package partlog
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"path/filepath"
 	"sort"
 
@@ -206,7 +207,7 @@ func (b *indexBuilder) add(h recordbatch.Header, position int64) {
 }
 
 // seekOffset is like index.seekOffset, but searches the file. Old segments therefore need no memory for their index.
-func (f *indexFiles) seekOffset(relative, limit int64) (at indexEntry, err error) {
+func (f *indexFiles) seekOffset(relative int64) (at indexEntry, err error) {
 	file, err := f.offsets.acquire()
 	if err != nil {
 		return at, err
@@ -218,7 +219,7 @@ func (f *indexFiles) seekOffset(relative, limit int64) (at indexEntry, err error
 			err = e
 		}
 		return binary.BigEndian.Uint32(b[:]), binary.BigEndian.Uint32(b[4:])
-	}, relative, limit)
+	}, relative, math.MaxInt64)
 	return at, err
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -96,7 +95,7 @@ func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 func (s *segment) replay(from, end int64, apply func(h recordbatch.Header, marker *recordbatch.Marker)) (reached int64, err error) {
 	var at indexEntry
 	if from > s.base {
-		if at, err = s.seekBelow(from, math.MaxInt64); err != nil {
+		if at, err = s.seekEntry(from); err != nil {
 			return s.base, err
 		}
 	}

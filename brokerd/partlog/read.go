@@ -37,7 +37,7 @@ type ReadRequest struct {
 	// ListAborted is for read_committed, with the last stable offset as UpTo. It fills ReadInfo.Aborted.
 	ListAborted bool
 	// AllowRegion lets a large read return ReadInfo.Region instead of copying the batches. UpTo should be at most the high
-	// watermark, because truncating a region is slow. Only the headers at both ends of a region are checked, and SkipEmpty
+	// watermark, because truncating a region is slow. Only the headers of a region are checked, and SkipEmpty
 	// does not apply to empty batches that the log has copied from a leader.
 	AllowRegion bool
 	// SkipChecksums is for a reader that verifies them itself, and reads again without it if one is wrong.
@@ -213,7 +213,7 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 		}
 		most := min(max(int64(r.MaxBytes), first.Size()), w.limit-w.position, math.MaxInt32)
 		if r.AllowRegion && most >= RegionBytesMin && l.allowsRegion(file, first) {
-			if next, ok := l.maybeSpan(v, r, w, most, upTo); ok {
+			if next, ok := l.maybeSpan(v, r, w, first.BaseOffset, most, upTo); ok {
 				info.FirstOffset, info.NextOffset = first.BaseOffset, next
 				return nil
 			}
@@ -267,7 +267,7 @@ func (s *segment) find(file File, offset int64) (recordbatch.Header, int64, erro
 
 // walkTo is like find, but returns a walker that is positioned at the batch.
 func (s *segment) walkTo(file File, window []byte, offset int64) (recordbatch.Header, walker, error) {
-	at, err := s.seekBelow(offset, math.MaxInt64)
+	at, err := s.seekEntry(offset)
 	if err != nil {
 		return recordbatch.Header{}, walker{}, err
 	}

@@ -12,6 +12,9 @@ import (
 // RegionBytesMin is the smallest Region. Copying fewer bytes is cheaper than the system calls of a region.
 const RegionBytesMin = 32 << 10
 
+// smallBatchesPerRead is how many batches below 4 KiB maybeSpan reads at once. Of larger ones it reads only the headers.
+const smallBatchesPerRead = 64
+
 // SendableFile is a File that can pass its pages to a socket. Only such a file has regions.
 type SendableFile interface {
 	File
@@ -108,25 +111,26 @@ func (l *Log) allowsRegion(file File, first recordbatch.Header) bool {
 
 // maybeSpan sets r.span to the whole batches below upTo in the most bytes at start, and returns the offset after them. It
 // reports false if they are too few for a region. It also does so after an error, which the ordinary read then reports.
-func (l *Log) maybeSpan(v *view, r *logRead, w walker, most, upTo int64) (next int64, ok bool) {
+//
+// It checks every header, because no checksum lets a consumer find a wrong base offset or leader epoch.
+func (l *Log) maybeSpan(v *view, r *logRead, w walker, base, most, upTo int64) (next int64, ok bool) {
 	i := v.indexOf(r.Offset)
 	s, start := v.segments[i], w.position
-	indexed, err := s.seekBelow(upTo-1, start+most)
-	if err != nil {
-		return 0, false
-	}
-	window := seekWindows.Get().(*[]byte)
-	defer seekWindows.Put(window)
-	for w = (walker{file: w.file, position: max(start, int64(indexed.position)), limit: w.limit, window: *window}); w.position < start+most; {
-		h, err := w.header()
-		if err != nil || h.BaseOffset > upTo {
-			return 0, false
-		}
-		if next = h.BaseOffset; h.LastOffset() >= upTo || w.position+h.Size() > start+most {
+	window := scanWindows.Get().(*[]byte)
+	defer scanWindows.Put(window)
+	w = walker{file: w.file, position: start, limit: w.limit, window: (*window)[:recordbatch.HeaderBytes]}
+	for next = base; w.position < w.limit; {
+		h, err := w.headerAt(next)
+		if err == nil && (h.LastOffset() >= upTo || w.position+h.Size() > start+most) {
 			break
 		}
-		next = h.NextOffset()
-		w.skip(h)
+		if err != nil || v.checkPosition(h, next) != nil {
+			return 0, false
+		}
+		next, w.window = h.NextOffset(), (*window)[:recordbatch.HeaderBytes]
+		if w.skip(h); h.Size() < scanWindowBytes/smallBatchesPerRead {
+			w.window = (*window)[:h.Size()*smallBatchesPerRead]
+		}
 	}
 	if w.position-start < RegionBytesMin {
 		return 0, false

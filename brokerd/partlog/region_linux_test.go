@@ -397,3 +397,31 @@ func checkBatches(records []byte) error {
 	}
 	return nil
 }
+
+func TestAWrongOffsetOrEpochInsideARegionIsNotSent(t *testing.T) {
+	for _, size := range []int{500, 5000} {
+		for _, position := range []int{6, 11, 15} { // base offset, length, leader epoch
+			x := newRealLog(t, partlog.OSFS{})
+			for range 100 {
+				x.write(-1, strings.Repeat("a", size))
+			}
+			region, content := x.region(100)
+			region.Close()
+			content[len(readUpTo(x, 70))+position] ^= 4
+			x.must(os.WriteFile(x.firstFile(), content, 0o600))
+			if got := x.wantCopy("a header is damaged"); !bytes.Equal(got, readUpTo(x, 70)) {
+				t.Errorf("size %d, byte %d: got %d bytes, want the batches before the damage", size, position, len(got))
+			}
+			_, err := x.l.ReadWith(partlog.ReadRequest{Offset: 70, MaxBytes: everything, UpTo: 100, AllowRegion: true})
+			if !errors.Is(err, partlog.ErrCorruptBatch) {
+				t.Errorf("size %d, byte %d: the read of the damaged batch returns %v", size, position, err)
+			}
+		}
+	}
+}
+
+func readUpTo(x *realLog, upTo int64) []byte {
+	info, err := x.l.Read(0, everything, upTo, true)
+	x.must(err)
+	return info.Records
+}

@@ -10,20 +10,20 @@ import (
 
 // seekOffset returns a position at or shortly before the batch that contains offset.
 func (s *segment) seekOffset(offset int64) (int64, error) {
-	at, err := s.seekBelow(offset, math.MaxInt64)
+	at, err := s.seekEntry(offset)
 	return int64(at.position), err
 }
 
-// seekBelow is like seekOffset, but returns the index entry. Its position is also below limit.
-func (s *segment) seekBelow(offset, limit int64) (indexEntry, error) {
+// seekEntry is like seekOffset, but returns the index entry.
+func (s *segment) seekEntry(offset int64) (indexEntry, error) {
 	x, files, err := s.indexes()
 	switch {
 	case err != nil:
 		return indexEntry{}, err
 	case x != nil:
-		return x.seekOffset(offset-s.base, limit), nil
+		return x.seekOffset(offset-s.base, math.MaxInt64), nil
 	}
-	return files.seekOffset(offset-s.base, limit)
+	return files.seekOffset(offset - s.base)
 }
 
 // seekTime returns an offset before which all batches are older than ts.
