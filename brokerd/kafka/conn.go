@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/internal/invariants"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/internal/wire"
@@ -83,6 +84,8 @@ type conn struct {
 	requestsRead, requestsHandled uint64
 	// records holds the records of the current Fetch response.
 	records fetchMemory
+	// lastRegions are verified when the connection ends.
+	lastRegions replica.LastRegions
 	// fetching is zero unless the current request is a Fetch that reads partitions.
 	fetching fetchTiming
 	// session is nil unless the peer has opened a fetch session.
@@ -129,6 +132,7 @@ func (c *conn) serve(ctx context.Context) (err error) {
 	c.polling = polling
 	defer func() { c.endPipeline(err) }()
 	defer c.closeSession()
+	defer c.lastRegions.Verify()
 	if err := c.handshake(ctx); err != nil {
 		return err
 	}

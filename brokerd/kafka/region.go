@@ -40,6 +40,7 @@ func (c *conn) writeWithRegions(parts net.Buffers, regions []*replica.Region) er
 // writeRegion writes one region. A read error ends the connection, because the response has already promised the bytes.
 func (c *conn) writeRegion(socket *net.TCPConn, region *replica.Region) error {
 	c.server.counters.sendfileBytes.Add(int64(region.Len()))
+	c.lastRegions.Add(region)
 	for region.Len() > 0 {
 		err := c.writePiece(func() error { return region.Send(socket, paceBytes) })
 		if errors.Is(err, replica.ErrStorage) {

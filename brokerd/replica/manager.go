@@ -219,7 +219,10 @@ func Open(cfg Config) (*Manager, error) {
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
 		retainWake: make(chan struct{}, 1), largeTails: make(chan func(context.Context)), copiesOut: newPacer(), copiesIn: newPacer(),
 		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32][]*FetchSession{},
-		repairs: &repairs{wake: make(chan struct{}, 1), due: map[fsm.PartitionID]offsetRange{}, copying: map[fsm.PartitionID]int64{}},
+		repairs: &repairs{
+			wake: make(chan struct{}, 1), unchecked: make(chan uncheckedRegion, uncheckedMax),
+			due: map[fsm.PartitionID]offsetRange{}, copying: map[fsm.PartitionID]int64{},
+		},
 	}
 	m.cfg.Log.Suspect = m.repairs.suspect
 	if err := m.openDirectories(); err != nil {

@@ -62,7 +62,7 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 		res.Records, res.Aborted, res.next = info.Records, info.Aborted, info.NextOffset
 	}
 	if info.Region != nil {
-		res.Region, res.Aborted = &Region{Region: info.Region, p: p, offset: f.Offset}, info.Aborted
+		res.Region, res.Aborted = &Region{Region: info.Region, p: p, offset: f.Offset, next: info.NextOffset}, info.Aborted
 		caller.keepRegion(res.Region)
 		p.watchRegion(f.Offset, info.NextOffset)
 	}

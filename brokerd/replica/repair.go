@@ -35,7 +35,8 @@ type offsetRange struct{ from, to int64 }
 
 // repairs is the work of runRepairs.
 type repairs struct {
-	wake chan struct{}
+	wake      chan struct{}
+	unchecked chan uncheckedRegion
 
 	mu sync.Mutex
 	// mu guards the following. due holds the replicas for the next round, each with the offsets to verify.
@@ -71,6 +72,7 @@ func (m *Manager) runRepairs(ctx context.Context) {
 			return
 		case <-r.wake:
 		}
+		m.verifyUnchecked()
 		r.mu.Lock()
 		due := r.due
 		r.due = map[fsm.PartitionID]offsetRange{}
@@ -104,9 +106,7 @@ func (m *Manager) examine(id fsm.PartitionID, suspect offsetRange) *controllerv1
 	if err != nil || p.offline() {
 		return nil
 	}
-	if err := p.log.Verify(suspect.from, suspect.to); err != nil {
-		m.logger.Debug("verification failed", "error", p.readFailed(suspect.from, err))
-	}
+	m.verify(p, suspect)
 	report := &controllerv1.DamagedReplica{
 		TopicId: id.Topic.Bytes(), PartitionId: id.Partition, PartitionEpoch: part.PartitionEpoch,
 		Cut: p.cutPending() && electable(&part, m.cfg.NodeID),
@@ -124,6 +124,12 @@ func (m *Manager) examine(id fsm.PartitionID, suspect offsetRange) *controllerv1
 		return report
 	}
 	return nil
+}
+
+func (m *Manager) verify(p *Partition, suspect offsetRange) {
+	if err := p.log.Verify(suspect.from, suspect.to); err != nil {
+		m.logger.Debug("verification failed", "error", p.readFailed(suspect.from, err))
+	}
 }
 
 // saveDamage logs and stores new damage. roleLock keeps it from marking the log that replaces this one.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/fsm"
@@ -269,4 +270,21 @@ func TestAFlippedBitInAnyFileLosesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The consumer fetches the damaged batch once, and exits.
+func TestDamageIsFoundWhenAConsumerDisconnects(t *testing.T) {
+	d := newDamageTest(t, 3)
+	p := d.describe("t").Partitions[0]
+	d.damageRecord(d.BrokerNode(p.Leader), 1)
+	consumer, req := d.client(), kmsg.NewPtrFetchRequest()
+	for _, offset := range []int64{0, 12} { // the second read begins at the damaged batch
+		part := kmsg.NewFetchRequestTopicPartition()
+		part.FetchOffset, part.PartitionMaxBytes = offset, 45_000
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: d.topic, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
+		_, err := req.RequestWith(t.Context(), consumer.Broker(int(p.Leader)))
+		d.must(err)
+	}
+	consumer.Close()
+	d.awaitEqual(p.Replicas...)
 }
