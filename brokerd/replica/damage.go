@@ -83,11 +83,14 @@ func (p *Partition) watchRegion(offset, next int64) {
 // recoveryOptions returns the options for opening an assigned log.
 func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string) partlog.Options {
 	opts, img := m.logOptions(d, id), m.image.Load()
-	if part, ok := img.Partition(id); ok && m.continuesPast && img.Confirmed() && !part.AwaitingInventory {
+	part, ok := img.Partition(id)
+	if ok && m.continuesPast && img.Confirmed() && !part.AwaitingInventory {
 		opts.EpochLimit = part.LeaderEpoch + 1
 	}
+	only := len(part.Replicas) == 1
 	opts.SaveTail = func(intact partlog.IntactTail) (err error) {
 		t := stray.Tail{ID: id, Topic: topic, First: intact.First, Last: intact.Last, LeaderEpoch: stray.CutByRecovery, Since: time.Now()}
+		t.GivenUp = only && t.Last >= t.First
 		logger := m.logger.With("topic", topic, "partition", id.Partition, "first_offset", t.First, "last_offset", t.Last)
 		full := d.checkFits(intact.Bytes + 2*d.space.reserve()) // the replica must still be able to fetch them again
 		if full == nil {
@@ -98,6 +101,7 @@ func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string
 			return nil
 		} else if err == nil {
 			logger.Warn("saved the valid batches behind the damage", "path", t.Path)
+			m.purgeSoon() // refreshes GivenUp
 		}
 		return err
 	}

@@ -44,7 +44,8 @@ type Tail struct {
 	First, Last int64
 	// LeaderEpoch is the epoch of the election whose leader lacked the records.
 	LeaderEpoch int32
-	// GivenUp is true if the records may have been acknowledged with acks=all. Otherwise they were never committed.
+	// GivenUp is true if the records may have been acknowledged with acks=all. Otherwise they were never committed,
+	// or recovery has cut them from one of several replicas.
 	GivenUp bool
 	// Since is when the records were cut off.
 	Since time.Time

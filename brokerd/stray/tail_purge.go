@@ -29,8 +29,8 @@ func (s *Store) RemoveTail(t Tail) error {
 	return nil
 }
 
-// purgeTails deletes the tails that p selects. Lack of space is no reason to delete records that were given up, because
-// the tail may be their only copy.
+// purgeTails deletes the tails that p selects. Lack of space is no reason to delete records that were given up or cut by
+// recovery, because the tail may be their only copy.
 func (s *Store) purgeTails(p Policy) error {
 	unfinished, err := listTails(partlog.OSFS{}, s.path(""), unfinishedSuffix)
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *Store) purgeTail(p Policy, t Tail) error {
 	if t.Counted.IsZero() {
 		return t.Err // the file cannot be opened, so its age is unknown
 	}
-	if t.GivenUp {
+	if t.GivenUp || t.LeaderEpoch == CutByRecovery {
 		p.FreeBytesMin = 0
 	}
 	why, err := p.due(Stray{Counted: t.Counted})

@@ -29,6 +29,24 @@ func saveTail(t testing.TB, dir string, givenUp bool, since time.Time) string {
 	return path
 }
 
+func TestLowSpaceDoesNotPurgeWhatRecoveryHasCut(t *testing.T) {
+	s, err := Open(t.TempDir(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tail := Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, LeaderEpoch: CutByRecovery, Since: time.Unix(1e9, 0)}
+	path, err := SaveTail(partlog.OSFS{}, s.path(""), tail, CutByRecovery, func(io.Writer) error { return nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, age := range []time.Duration{time.Minute, time.Hour} {
+		err := s.Purge(Policy{Now: tail.Since.Add(age), Age: time.Hour, FreeBytesMin: 1, Free: func() (int64, error) { return 0, nil }})
+		if _, missing := os.Stat(path); err != nil || (missing != nil) != (age == time.Hour) {
+			t.Errorf("after %v: the purge returns %v, and the file %v", age, err, missing)
+		}
+	}
+}
+
 func TestRecordsThatWereGivenUpStayForADayEvenOnAFullDisk(t *testing.T) {
 	s, err := Open(t.TempDir(), nil)
 	if err != nil {

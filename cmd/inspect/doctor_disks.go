@@ -51,12 +51,32 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *Problem {
 			"%s has %d replicas in a failed log directory", b.name(), offline)
 	}
 	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
-		name := fmt.Sprintf("%s-%d", failed[0].GetTopic(), failed[0].GetPartitionId())
-		return newProblem(ProblemDisk, fmt.Sprintf("correct that, and check the disk; its log names any further replicas. A damaged log is copied again by itself "+
-			"once the disk has room for it and all other replicas, at least min.insync.replicas, are in sync; see `skiff explain %s`", name),
-			"%s cannot use its replica of %s: %s", b.name(), name, failed[0].GetError())
+		topic, n := failed[0].GetTopic(), failed[0].GetPartitionId()
+		return newProblem(ProblemDisk, "correct that, and check the disk; its log names any further replicas. "+b.damageFix(img, topic, n),
+			"%s cannot use its replica of %s-%d: %s", b.name(), topic, n, failed[0].GetError())
 	}
 	return nil
+}
+
+// damageFix says what the copy of a damaged replica waits for, and what to do if there is nothing to copy from.
+func (b *probedBroker) damageFix(img *fsm.Image, topic string, n int32) string {
+	var p fsm.Partition
+	if t, ok := img.TopicByName(topic); ok {
+		p, _ = img.Partition(fsm.PartitionID{Topic: t.ID(), Partition: n})
+	}
+	way := `restore the segment from a backup (see "Repair a replica" in docs/operate/operations.md)`
+	if !fsm.IsInternalTopic(topic) && topicconfig.Of(img, nil, topic).Delete {
+		way += fmt.Sprintf(", or run `skiff topic trim %s --partition %d --before OFFSET` with the first offset behind the damage that a consumer can read. "+
+			"That permanently deletes ALL records of the partition before OFFSET, also the undamaged ones", topic, n)
+	}
+	switch {
+	case len(p.Replicas) == 1:
+		return "A damaged log cannot be copied again, because this is the only replica: " + way
+	case p.Leader == b.ID:
+		return "A damaged log cannot be copied again now, because no undamaged in-sync replica has taken the lead; start any stopped replica. If none has a good copy, " + way
+	}
+	return fmt.Sprintf("A damaged log is copied again only if the leader is undamaged, the disk has room, and all other replicas, at least min.insync.replicas, "+
+		"are in sync; see `skiff explain %s-%d`. If all replicas are damaged, %s", topic, n, way)
 }
 
 func (b *probedBroker) fullDirectory(img *fsm.Image) *Problem {

@@ -18,19 +18,24 @@ func givenUpProblem(broker int32, h *quorumv1.BrokerHealth) *Problem {
 	purge := "skiff broker purge --data-dir " + path.Dir(path.Dir(r.GetPath())) + " --given-up"
 	what := fmt.Sprintf("they may have been acknowledged, and broker %d has kept them", broker)
 	fix := fmt.Sprintf("print them with `skiff log dump %s`, and produce them again if you need them", r.GetPath())
-	if r.GetLastOffset() < r.GetFirstOffset() {
+	who := fmt.Sprintf("the election of %s-%d in leader epoch %d", r.GetTopic(), r.GetPartitionId(), r.GetLeaderEpoch())
+	if r.GetLeaderEpoch() < 0 { // stray.CutByRecovery
+		who = fmt.Sprintf("the recovery of %s-%d", r.GetTopic(), r.GetPartitionId())
+		what = fmt.Sprintf("a disk fault or a power failure has damaged its only replica, and broker %d has kept the valid batches behind the damage", broker)
+	} else if r.GetLastOffset() < r.GetFirstOffset() {
 		what = "a damaged journal or a missing replica may have had more acknowledged records than the new leader"
 		fix = "note the offset; a replica that returns saves such records, and otherwise produce them again from their source"
 	} else if !r.GetKept() {
 		what = fmt.Sprintf("they were committed, but broker %d had lost them when it became the leader", broker)
-		fix = "note the offsets, and produce the records again from their source; flush.messages=1 protects a topic from power failures"
+		fix = "note the offsets, and produce the records again from their source; flush.messages=1 protects a topic from power failures; " +
+			"if the log was damaged, each replica keeps the valid batches behind the damage in stray/*.-1.tail, which `skiff log dump` prints"
 	}
 	if more := h.GetGivenUpCount() - 1; more > 0 {
 		what += fmt.Sprintf(" (and %d more ranges)", more)
 		fix += fmt.Sprintf("; `%s` lists all ranges", purge)
 	}
 	return newProblem(ProblemGivenUp, fmt.Sprintf("on the machine of broker %d, %s; then end this report with `%s --yes`", broker, fix, purge),
-		"the election of %s-%d in leader epoch %d gave up %s, as found at %s: %s", r.GetTopic(), r.GetPartitionId(), r.GetLeaderEpoch(),
+		"%s gave up %s, as found at %s: %s", who,
 		OffsetRange(r.GetFirstOffset(), r.GetLastOffset()), time.UnixMilli(r.GetTimeMs()).UTC().Format(time.RFC3339), what)
 }
 

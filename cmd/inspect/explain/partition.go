@@ -127,6 +127,8 @@ func (e *Explanation) imbalanced(f Facts, p fsm.Partition) {
 		e.needs("an operator has drained broker %d; run skiff broker resume %d to let it lead again", preferred, preferred)
 	case !slices.Contains(p.ISR, preferred):
 		e.needs("replica %d must be in the ISR before it can lead", preferred)
+	case blocked(f, p, preferred):
+		e.needs("replica %d should lead only after the fault of its broker is repaired", preferred)
 	default:
 		e.needs("replica %d is in the ISR and can lead: wait for the automatic rebalance, or run skiff elect --preferred", preferred)
 	}

@@ -44,7 +44,7 @@ func (d *dump) tail(path string, notes io.Writer) error {
 		what = "were lost if a missing replica had them; the file has no records"
 	case t.Bytes == 0:
 		what = "were committed, but this broker had lost them; the file has no records"
-	case t.GivenUp:
+	case t.GivenUp || t.LeaderEpoch == stray.CutByRecovery:
 		what = "may have been acknowledged"
 	}
 	fmt.Fprintf(output.Escape(notes), "%s of %s-%d %s (leader epoch %d, %s)\n",
