@@ -71,7 +71,7 @@ func TestADurableTopicDoesNotWaitForABrokerThatNeverReturns(t *testing.T) {
 		r.produce("changed", 100)
 		r.skiff("topic", "alter", "changed", "--config", "flush.messages=1")
 		for range 5 {
-			r.produce("t", 20)
+			r.produce("t", 200) // more than a block, because ext4 can store a new size inside an allocated one at any time
 			r.produce("changed", 20)
 		}
 		r.expect("power cut", []string{"c1"})
