@@ -68,7 +68,8 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	if len(c.records) > 0 {
 		f.status.copied(item.p)
 	}
-	if f.lane == laneDurable && len(c.records) > 0 {
+	// The first transaction moves a partition to laneDurable, which would have to poll for this flush.
+	if len(c.records) > 0 && (f.lane == laneDurable || f.lane == laneOrdinary && item.p.log.TransactionalEnd() > 0) {
 		f.flushes = append(f.flushes, flushWait{id: item.p.id, end: item.p.log.EndOffset()})
 	}
 	f.m.counters.bytesCopied.Add(int64(len(c.records)))
