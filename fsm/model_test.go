@@ -98,6 +98,9 @@ func (m *model) change(c *metadatav1.PartitionChange) {
 	if c.Directories != nil {
 		p.Directories = nil // the histories only clear them
 	}
+	if old := m.partitions[id]; p.Recovering && p.Leader != NoLeader && !slices.Contains(slices.Concat(old.ISR, old.ELR), p.Leader) {
+		p.UncleanEpoch = p.LeaderEpoch
+	}
 	m.partitions[id] = p
 }
 

@@ -43,7 +43,8 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	p := s.check.parts[id]
 	leader := s.brokerByID(p.leader)
 	leader.stream, leader.heardAt, leader.ctrl = nil, s.agenda.now+int64(time.Hour), s.raft.leader // stall its metadata stream
-	s.setMinISR("data1", "3") // with 2, the followers would take over the leadership
+	// With 2, the followers would take over the leadership.
+	s.setMinISR("data1", "3")
 	for _, other := range s.brokers {
 		s.net.cutWay(&leader.proc, &other.proc, 1)
 	}
