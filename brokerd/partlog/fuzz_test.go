@@ -3,6 +3,7 @@ package partlog_test
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"testing"
 
@@ -126,7 +127,7 @@ func sealEnvelope(file []byte) []byte {
 
 // checkRecovered compares what was recovered with what the segment held.
 func checkRecovered(t *testing.T, l *partlog.Log, segment []byte) {
-	got := readAll(t, l)
+	got, failed := tryReadAll(l)
 	all := bytes.Join(got, nil)
 	if !bytes.Contains(segment, all) {
 		t.Fatalf("recovered %d bytes that are not in the segment", len(all))
@@ -142,7 +143,11 @@ func checkRecovered(t *testing.T, l *partlog.Log, segment []byte) {
 		}
 		next = h.LastOffset() + 1
 	}
-	if len(got) > 0 && next != l.EndOffset() {
+	// Recovery does not cut flushed batches, so a read must refuse a damaged one. All later batches must be readable.
+	if failed != nil && (!errors.Is(failed, partlog.ErrCorruptBatch) || next >= l.DurableOffset()) {
+		t.Fatalf("read with the durable offset %d: %v", l.DurableOffset(), failed)
+	}
+	if failed == nil && len(got) > 0 && next != l.EndOffset() {
 		t.Fatalf("batches end at %d, the log at %d", next, l.EndOffset())
 	}
 }
