@@ -33,7 +33,9 @@ func (e *Env) describeLeaderless(img *fsm.Image, topic *fsm.Topic) []*controller
 		for _, r := range l.reported {
 			item.Logs = append(item.Logs, r.held.toProto(r.broker, true))
 		}
-		if left, ok := e.recoveryIn(img, l); ok {
+		if left, ok := e.eligibleIn(img, l); ok {
+			item.ElectionInMs, item.HasCompleteLog = proto.Int64(left.Milliseconds()), true
+		} else if left, ok := e.recoveryIn(img, l); ok {
 			item.ElectionInMs, item.HasCompleteLog = proto.Int64(left.Milliseconds()), l.winnerHasAllRecords()
 		}
 		if list = append(list, item); len(list) == maxListed {

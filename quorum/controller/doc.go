@@ -14,7 +14,7 @@
 // Most files implement the request that they are named after. The exceptions:
 //
 //   - partition_change.go and elr.go choose the leader, ISR and eligible replicas of one partition.
-//   - elect_unclean.go compares logs when no in-sync replica is left.
+//   - elect_unclean.go compares logs when no in-sync replica is left, and elect_crashed.go after a crash of all.
 //   - heartbeat.go, sessions.go and probe.go decide when to fence a broker; isr_leave.go moves its partitions.
 //   - dryrun.go, retries.go and late_request.go wrap every admin request.
 //   - restore_*.go recover partitions from the brokers' logs after a restore or an undelete.

@@ -262,8 +262,8 @@ func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
 	return b.InControlledShutdown || b.HeldFenced() || running && slices.Contains(p.ELR, id)
 }
 
-// ElectLongestLogs holds the unclean elections that need no operator. The active controller runs it after every
-// inventory and at every tick while a partition has no leader. Each election is a batch of its own, so that the history
+// ElectLongestLogs holds the elections that compare logs and need no operator. The active controller runs it after every
+// inventory and at every tick while a partition has no leader. An election outside the ELR is a batch of its own, so that the history
 // of a partition shows its log end offsets. The reply is true if another run has more to do.
 //
 // The loop continues after the limit is reached, because it also rebuilds the timers. A partition that it skipped would
@@ -271,6 +271,7 @@ func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
 func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 	waits := map[fsm.PartitionID]electionWait{}
 	d := Decision[bool]{Update: func(s *SoftState) { s.Inventories.waits = waits }}
+	var eligible []fsm.PartitionID
 	for id := range img.Leaderless() {
 		p, _ := img.Partition(id)
 		l := env.liveLogs(img, id, p)
@@ -278,6 +279,10 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 			continue
 		}
 		waits[id] = l.wait
+		if _, ok := env.eligibleIn(img, l); ok {
+			eligible = append(eligible, id)
+			continue
+		}
 		if d.Reply || l.awaitsReports(env.Now) {
 			continue
 		}
@@ -292,6 +297,11 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 		if rec := c.record(); rec != nil {
 			d.Batches = append(d.Batches, env.batches(img, why, []*metadatav1.Record{changeRecord(rec)})...)
 		}
+	}
+	if len(eligible) > 0 {
+		why := reason("logs_compared", "eligible replicas returned from a crash, and no other eligible replica has returned with a longer log")
+		clean := env.electSome(img, slices.Values(eligible), why, func(id fsm.PartitionID) election { return env.automatic(img, id.Topic) })
+		d.Batches, d.Reply = append(d.Batches, clean.Batches...), d.Reply || clean.Reply
 	}
 	return d
 }

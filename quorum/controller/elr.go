@@ -66,7 +66,7 @@ func (e *Env) change(img *fsm.Image, id fsm.PartitionID, was fsm.Partition, mayL
 	if len(was.Directories) > 0 {
 		c.mayLead = func(broker int32) bool { return mayLead(broker) && hasOnline(img, &was, broker) }
 	}
-	c.img = img
+	c.img, c.env = img, e
 	c.eligibility = e.eligibility(img, id.Topic)
 	return c
 }

@@ -171,7 +171,8 @@ func (e *Env) transition(img *fsm.Image, b *fsm.Broker, next brokerState, req *c
 		}
 	case stateUnfenced:
 		if b.Fenced {
-			d.Batches = e.unfence(img, b)
+			now := e.Now
+			d.Batches, d.Update = e.unfence(img, b), func(s *SoftState) { s.Liveness.noteUnfenced(b.ID, now) }
 		}
 	case stateControlledShutdown:
 		records := e.beginShutdown(img, b)

@@ -78,6 +78,9 @@ type contact struct {
 	// offered is when the broker last gave up a leadership that it could not serve. It gets none back for offerPause.
 	offered    time.Time
 	offerPause time.Duration
+	// crashed is true if the broker's previous process did not stop cleanly. firstUnfenced is zero while this one starts.
+	crashed       bool
+	firstUnfenced time.Time
 }
 
 // NewLiveness returns a Liveness without sessions.

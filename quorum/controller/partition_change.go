@@ -50,8 +50,9 @@ type change struct {
 	mayLead func(broker int32) bool
 	// directories holds the target directory of each current replica, or nil if none changes.
 	directories []fsm.UUID
-	// img provides the broker registrations. It is nil in some tests.
+	// img provides the broker registrations, and env the reported logs. Both are nil in some tests.
 	img *fsm.Image
+	env *Env
 	// drained overrides the registrations during a decision that drains or resumes a broker. It may be nil.
 	drained func(broker int32) bool
 	eligibility
@@ -202,7 +203,7 @@ func (c *change) elect() (leader int32, unclean bool) {
 //  2. The only replica, if it is in the last known ELR. This is unclean.
 //  3. With electUnclean, the live replica with the longest log.
 //
-// A clean election does not compare logs, because every candidate has all committed records.
+// A clean election compares logs only after a crash (elect_crashed.go), because every candidate has all committed records.
 //
 // With replicas [1 2 3], when leader 1 is fenced:
 //
@@ -254,7 +255,7 @@ func (c *change) electCleanly(elr []int32, mayLead func(int32) bool) (int32, ele
 		case !slices.Contains(c.replicas, id) || !mayLead(id):
 		case slices.Contains(c.isr, id):
 			return id, fromISR
-		case len(c.isr) == 0 && slices.Contains(elr, id):
+		case len(c.isr) == 0 && slices.Contains(elr, id) && c.comparisonWait(id, elr) == 0:
 			return id, fromELR
 		}
 	}

@@ -198,6 +198,20 @@ func TestABrokerThatHasCutItsLogIsNotElected(t *testing.T) {
 	d.awaitEqual(1, 2, 3)
 }
 
+// The log ends at a batch boundary, and no checkpoint is newer. So only the other logs can show the loss.
+func TestALogThatHasLostWholeBatchesIsNotElected(t *testing.T) {
+	d := newDamageTest(t, 3)
+	segment := d.segment("b1", d.topic)
+	before, err := os.Stat(segment)
+	d.must(err)
+	d.write()
+	d.crashAround(func() {
+		d.must(errors.Join(os.Truncate(segment, before.Size()), os.RemoveAll(filepath.Join(d.Node("b1").Data, "high-watermarks"))))
+	})
+	d.check()
+	d.awaitEqual(1, 2, 3)
+}
+
 func TestACoordinatorDoesNotLoadADamagedOffset(t *testing.T) {
 	d := newDamageTest(t, 3)
 	d.StopNode("b1") // recovery does not read what a clean stop has flushed
