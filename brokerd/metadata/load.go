@@ -30,7 +30,7 @@ func openStore(dir string, logger hclog.Logger) (*store, *fsm.Image, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	img, err := s.newestImage(images)
+	img, _, err := s.newestImage(images)
 	if err != nil || img == nil {
 		return s, nil, err
 	}
@@ -38,23 +38,24 @@ func openStore(dir string, logger hclog.Logger) (*store, *fsm.Image, error) {
 	return s, img, err
 }
 
-// newestImage returns the newest image that passes its checks, or nil.
-func (s *store) newestImage(images []name) (*fsm.Image, error) {
+// newestImage returns the newest image that passes its checks, or nil and the error of the last one.
+func (s *store) newestImage(images []name) (_ *fsm.Image, skipped, _ error) {
 	for _, n := range slices.Backward(images) {
 		f, err := os.Open(s.path(n.String()))
 		if err != nil {
-			return nil, fmt.Errorf("open metadata image: %w", err)
+			return nil, nil, fmt.Errorf("open metadata image: %w", err)
 		}
 		img, err := fsm.ReadSnapshot(bufio.NewReaderSize(f, 1<<16))
 		if err := f.Close(); err != nil {
-			return nil, fmt.Errorf("close metadata image: %w", err)
+			return nil, nil, fmt.Errorf("close metadata image: %w", err)
 		}
 		if err == nil {
-			return img, nil
+			return img, nil, nil
 		}
+		skipped = fmt.Errorf("%s: %w", n, err)
 		s.logger.Error("skipping damaged metadata snapshot", "path", f.Name(), "error", err)
 	}
-	return nil, nil
+	return nil, skipped, nil
 }
 
 // replay folds the entries after img and leaves the last log file open for appending.

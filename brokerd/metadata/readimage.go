@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,12 +23,12 @@ func ReadImage(dir string) (img *fsm.Image, trouble, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	img, err = s.newestImage(images)
+	img, skipped, err := s.newestImage(images)
 	if err != nil {
 		return nil, nil, err
 	}
 	if img == nil {
-		return nil, nil, fmt.Errorf("%s has no readable metadata snapshot (found %d files)", dir, len(images))
+		return nil, nil, fmt.Errorf("%s has no readable metadata snapshot: %w", dir, cmp.Or(skipped, os.ErrNotExist))
 	}
 	for i, n := range logs {
 		if n.lineage != img.Lineage().ID.Number {

@@ -95,17 +95,22 @@ func logName(topic string, id fsm.PartitionID) string {
 	return fmt.Sprintf("%s-%d", cmp.Or(topic, id.Topic.String()), id.Partition)
 }
 
+// Damaged reports whether a stray is the old log of a repair that the broker has not finished.
+func (s *Store) Damaged(n Name) bool {
+	_, err := os.Stat(filepath.Join(s.path(n.String()), partlog.DamagedName))
+	return !isNotExist(err)
+}
+
 // isHeld reports whether a stray is a damaged log that awaits its new copy. Afterwards it becomes an ordinary stray for
 // good, so that it does not hold its space when a full disk takes the replica out of the ISR.
 func (s *Store) isHeld(p Policy, n Name) (bool, error) {
-	mark := filepath.Join(s.path(n.String()), partlog.DamagedName)
-	if _, err := os.Stat(mark); isNotExist(err) || p.AwaitsCopy == nil {
+	if !s.Damaged(n) || p.AwaitsCopy == nil {
 		return false, nil
 	}
 	if waits, err := p.AwaitsCopy(n.ID); waits || err != nil {
 		return true, err
 	}
-	return false, s.do.remove(mark)
+	return false, s.do.remove(filepath.Join(s.path(n.String()), partlog.DamagedName))
 }
 
 // due returns the reason to purge a stray, or "" to keep it.

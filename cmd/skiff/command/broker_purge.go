@@ -26,6 +26,8 @@ type strayReplica struct {
 	Removed bool   `json:"removed"`
 	// GivenUp marks a tail whose records may have been acknowledged.
 	GivenUp bool `json:"given_up,omitempty"`
+	// Damaged marks what a repair or a recovery has kept of a damaged log.
+	Damaged bool `json:"damaged,omitempty"`
 }
 
 // purging holds the flags of `skiff broker purge`.
@@ -35,7 +37,7 @@ type purging struct {
 	topic            string
 	olderThan        time.Duration
 	yes, force       bool
-	givenUp          bool
+	givenUp, damaged bool
 }
 
 func (f *finder) brokerPurge() *cobra.Command {
@@ -53,6 +55,9 @@ The records that a follower has truncated are kept in the same way, as files tha
 Those that may have been acknowledged end in .given-up.tail. Print them with skiff log dump. Only
 --given-up deletes them, which also ends doctor's report of them.
 
+What a repair or a recovery has kept of a damaged log may be the last good copy of some records.
+It is deleted only with --damaged.
+
 After a restore, strays may be the only copy of topics that are newer than the snapshot. Until the
 restore is confirmed, deleting them requires --force.`,
 		Example: "  skiff broker purge --data-dir /var/lib/skiff/b1\n  skiff broker purge --data-dir /var/lib/skiff/b1 --older-than 2h --yes",
@@ -65,6 +70,7 @@ restore is confirmed, deleting them requires --force.`,
 	flags.StringVar(&p.topic, "topic", "", "select only the topic with this `NAME` or id")
 	flags.DurationVar(&p.olderThan, "older-than", 0, "select only replicas that have been strays for at least this long")
 	flags.BoolVar(&p.givenUp, "given-up", false, "select only the truncated records that may have been acknowledged")
+	flags.BoolVar(&p.damaged, "damaged", false, "with --yes: also delete what was kept of damaged logs")
 	flags.BoolVar(&p.yes, "yes", false, "delete the selected replicas permanently")
 	flags.BoolVar(&p.force, "force", false, "delete even if a restore is not confirmed yet")
 	return cmd
@@ -108,6 +114,11 @@ func (p *purging) run(cmd *cobra.Command) error {
 	if !p.givenUp && slices.ContainsFunc(tails, func(r strayReplica) bool { return r.GivenUp }) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "files that end in .given-up.tail may hold acknowledged records; print them with `skiff log dump FILE`, and delete them with --given-up --yes")
 	}
+	for _, r := range list {
+		if r.Damaged && !r.Removed {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s is from a damaged log, and may be the last good copy of some records; check `skiff doctor` before you delete it with --damaged --yes\n", r.Stray)
+		}
+	}
 	return nil
 }
 
@@ -119,7 +130,7 @@ func (p *purging) checkConfirmed() error {
 	}
 	img, _, err := metadata.ReadImage(dir)
 	if err != nil {
-		return exit.Failed("pass --metadata-dir, or skip the check with --force", "cannot read the broker's metadata to check for an unconfirmed restore: %v", err)
+		return exit.Failed(fixForMetadata(err, "pass --metadata-dir, or skip the check with --force"), "cannot read the broker's metadata to check for an unconfirmed restore: %v", err)
 	}
 	if !img.Confirmed() {
 		return exit.Failed("check `skiff topic undelete --list` and run `skiff quorum confirm` first, or pass --force",
@@ -149,7 +160,7 @@ func (p *purging) purge(store *stray.Store) ([]strayReplica, error) {
 		if s, err := store.Inspect(st.Name); err == nil {
 			r.Bytes, r.End = s.SizeBytes, s.EndOffset
 		}
-		if p.yes {
+		if r.Damaged = store.Damaged(st.Name); p.yes && (p.damaged || !r.Damaged) {
 			if err := store.Remove(st.Name); err != nil {
 				return nil, exit.Failed("check the disk and repeat the command", "%v", err)
 			}

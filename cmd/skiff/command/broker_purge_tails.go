@@ -23,9 +23,9 @@ func (p *purging) purgeTails(store *stray.Store) ([]strayReplica, error) {
 		}
 		r := strayReplica{
 			Stray: filepath.Base(t.Path), Topic: t.Topic, Since: t.Since.UTC().Format(time.RFC3339), AgeMs: age.Milliseconds(),
-			Bytes: t.Bytes, End: t.Last + 1, GivenUp: t.GivenUp,
+			Bytes: t.Bytes, End: t.Last + 1, GivenUp: t.GivenUp, Damaged: t.LeaderEpoch == stray.CutByRecovery && !t.GivenUp,
 		}
-		if p.yes && p.givenUp == t.GivenUp {
+		if p.yes && p.givenUp == t.GivenUp && (p.damaged || !r.Damaged) {
 			if err := store.RemoveTail(t); err != nil {
 				return nil, exit.Failed("check the disk and repeat the command", "%v", err)
 			}

@@ -2,6 +2,8 @@ package command
 
 import (
 	"encoding/json"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -86,6 +89,37 @@ func TestPurgeDeletesOnlyWithYes(t *testing.T) {
 	}
 	if entries, err := os.ReadDir(filepath.Join(dir, stray.Dir)); err != nil || len(entries) != 0 {
 		t.Fatalf("%v, %v", entries, err)
+	}
+}
+
+func TestPurgeKeepsWhatIsLeftOfADamagedLog(t *testing.T) {
+	dir := strayed(t, true)
+	logs, _ := filepath.Glob(filepath.Join(dir, stray.Dir, "*"))
+	tail := stray.Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, LeaderEpoch: stray.CutByRecovery, Since: time.Unix(1e9, 0)}
+	_, err := stray.SaveTail(partlog.OSFS{}, filepath.Join(dir, stray.Dir), tail, tail.LeaderEpoch, func(io.Writer) error { return nil })
+	if err := errors.Join(err, (&partlog.Damage{Err: partlog.ErrCorruptBatch}).Save(nil, logs[0])); err != nil {
+		t.Fatal(err)
+	}
+	if code, _, stderr := purge(t, dir, "--yes", "--force"); code != exit.CodeOK || strings.Count(stderr, "--damaged") != 2 {
+		t.Fatalf("exit %d, %s", code, stderr)
+	}
+	if code, list, _ := purge(t, dir, "--yes", "--damaged"); code != exit.CodeOK || len(list) != 2 || !list[0].Removed || !list[1].Removed {
+		t.Fatalf("exit %d, %+v", code, list)
+	}
+}
+
+func TestCommandsNameABrokerDirectoryOfADevelopmentBuild(t *testing.T) {
+	dir := strayed(t, true)
+	images, _ := filepath.Glob(filepath.Join(dir, "metadata", "*.image"))
+	old, err := os.ReadFile("../../../fsm/testdata/development-build.snapshot")
+	if err := errors.Join(err, os.WriteFile(images[0], old, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"broker", "purge", "--yes"}, {"snapshot", "save", filepath.Join(dir, "saved")}} {
+		code, _, stderr := skiff(t, append(args, "--data-dir", dir)...)
+		if code != exit.CodeFailed || !strings.Contains(stderr, "development build") || !strings.Contains(stderr, fsm.DevelopmentBuildFix) {
+			t.Errorf("%q: exit %d, %s", args, code, stderr)
+		}
 	}
 }
 

@@ -42,11 +42,19 @@ func readDirectory(dir string) (*diskMetadata, error) {
 		}
 		img, trouble, err := metadata.ReadImage(filepath.Join(dir, sub))
 		if err != nil {
-			return nil, exit.Failed("try the data directory of another node", "%s: %v", dir, err)
+			return nil, exit.Failed(fixForMetadata(err, "try the data directory of another node"), "%s: %v", dir, err)
 		}
 		return &diskMetadata{source: "metadata log of the broker in " + dir, image: img, committed: img, trouble: trouble}, nil
 	}
 	return nil, exit.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft store nor a metadata log", dir)
+}
+
+// fixForMetadata returns the next step after an error from reading a data directory.
+func fixForMetadata(err error, otherwise string) string {
+	if errors.Is(err, fsm.ErrDevelopmentBuild) {
+		return fsm.DevelopmentBuildFix
+	}
+	return otherwise
 }
 
 func readQuorumDirectory(dir string) (*diskMetadata, error) {
@@ -58,7 +66,7 @@ func readQuorumDirectory(dir string) (*diskMetadata, error) {
 			Fix: "save from the live node (skiff snapshot save FILE --from HOST:PORT), or stop it first",
 		}
 	case err != nil:
-		return nil, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: "try the data directory of another node", Err: err}
+		return nil, &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: fixForMetadata(err, "try the data directory of another node"), Err: err}
 	}
 	return &diskMetadata{
 		source: fmt.Sprintf("disk of the quorum node in %s, snapshot at index %d, log up to index %d of term %d", dir, d.SnapshotIndex, d.LastIndex, d.LastTerm),
