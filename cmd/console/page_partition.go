@@ -49,7 +49,11 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 		return nil, notFound(fmt.Sprintf("its partitions are 0 to %d", t.Partitions-1), "topic %s has no partition %d%s", t.Name, n, thenOrNow(r))
 	}
 	measured := c.measureTopic(r, t.Topic, n)
-	c.awaitAdvice(r)
+	if !r.Past && state.Leader != state.Replicas[0] {
+		c.diagnosis(r) // the metadata does not show that the preferred replica is damaged
+	} else {
+		c.awaitAdvice(r)
+	}
 	explained, err := c.past.Explain(r.moment, inspect.Question{Topic: t.Name, Partition: &n})
 	if err != nil {
 		return nil, err
@@ -74,7 +78,7 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	data.Commands = []command{{"Explain it in a terminal", "skiff explain " + shell(data.Name)}}
 	if len(state.Adding)+len(state.Removing) > 0 {
 		data.Commands = append(data.Commands, command{"Cancel the move", "skiff reassign cancel " + shell(data.Name)})
-	} else if inspect.RoleOf(state, state.Replicas[0]) == inspect.RoleInSync {
+	} else if data.Explanation.MayElectPreferred {
 		data.Commands = append(data.Commands, command{"Let the preferred replica lead", "skiff elect --preferred " + shell(data.Name)})
 	}
 	data.Commands = append(data.Commands, command{"Plan to move replicas", "skiff reassign plan --topic " + shell(t.Name)})

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -97,6 +99,27 @@ func TestPartitionPageNamesABrokenLinkAndTheLag(t *testing.T) {
 
 		s.cluster.Crash(leader)
 		s.await("/topics/orders/0", fmt.Sprintf("orders-0 has no leader, because broker %d is down.", leader.ID), "waiting for a leader")
+	})
+}
+
+func TestPartitionPageOffersToElectOnlyAnUndamagedReplica(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := startOn(t, brokerdtest.New(t, 1, 2, nil), nil)
+		s.cluster.CreateTopic("orders", 1, 2, map[string]*string{"min.insync.replicas": new("2")})
+		preferred, admin := s.cluster.Leader("orders", 0), kadm.NewClient(s.cluster.Client())
+		s.appendTo("orders", 1)
+		time.Sleep(time.Second)
+		segments, _ := filepath.Glob(filepath.Join(preferred.Dir, "partitions", "*", "*.log"))
+		if err := os.Truncate(segments[0], 1); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = admin.ListOffsetsAfterMilli(t.Context(), 1, "orders") // reads the damage
+		s.lacks(s.await("/topics/orders/0", "only after the fault of its broker is repaired"), "skiff elect")
+		if _, err := admin.DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "orders", At: 1}}.Offsets()); err != nil {
+			t.Fatal(err)
+		}
+		s.await("/topics/orders/0", "Let the preferred replica lead")
 	})
 }
 

@@ -27,6 +27,8 @@ type Explanation struct {
 	Needs []string `json:"needs"`
 	// Story lists the related changes from the history, oldest first.
 	Story []string `json:"story"`
+	// MayElectPreferred is true if the preferred replica of a partition does not lead, and could.
+	MayElectPreferred bool `json:"-"`
 }
 
 func (e *Explanation) because(format string, args ...any) {

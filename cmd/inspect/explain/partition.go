@@ -130,6 +130,7 @@ func (e *Explanation) imbalanced(f Facts, p fsm.Partition) {
 	case blocked(f, p, preferred):
 		e.needs("replica %d should lead only after the fault of its broker is repaired", preferred)
 	default:
+		e.MayElectPreferred = true
 		e.needs("replica %d is in the ISR and can lead: wait for the automatic rebalance, or run skiff elect --preferred", preferred)
 	}
 }
