@@ -7,6 +7,9 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +19,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/brokerd/partlog"
 )
 
 // withDamage runs a test with the records 0 to 4 in t-0, each in its own batch. The brokers purge all strays that they may.
@@ -141,6 +145,53 @@ func TestTheLongestOfThreeCutLogsLeadsAndTheRestIsSaved(t *testing.T) {
 		o.acked = o.acked[:3]
 		o.awaitEqualReplicas()
 	})
+}
+
+// tailQuota is a file system that refuses tails until it is lifted.
+type tailQuota struct {
+	partlog.OSFS
+	lifted atomic.Bool
+}
+
+// Open implements partlog.FS.
+func (q *tailQuota) Open(name string, create bool) (partlog.File, error) {
+	if strings.HasSuffix(name, ".tail.tmp") && !q.lifted.Load() {
+		return nil, syscall.EDQUOT
+	}
+	return q.OSFS.Open(name, create)
+}
+
+func TestRecoveryCutsNothingThatItCannotSave(t *testing.T) {
+	t.Parallel()
+	for _, othersFirst := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			o, quota := &outage{t: t}, &tailQuota{}
+			o.Cluster = brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) { cfg.BootID, cfg.LogFS = "boot", quota })
+			o.CreateTopic("t", 1, 3, map[string]*string{"min.insync.replicas": new("2")})
+			o.produce()
+			first, second, third := replicasOf(o.Cluster)
+			o.crashInOrder(third, second, first)
+			o.edit(first, flip(1, inValue))
+			o.Start(first)
+			o.Await("the broker is unfenced", func() bool { b, _ := o.Image().Broker(first.ID); return b.Active() })
+			if othersFirst {
+				o.Start(second)
+				o.Start(third)
+				o.AwaitISR("t", 0, second.ID, third.ID)
+				o.produce()
+			}
+			if time.Sleep(30 * time.Second); !o.holds(first, "partitions/*/*.log", 4) {
+				t.Error("the records behind the damage are gone")
+			}
+			quota.lifted.Store(true)
+			o.Await("they are saved", func() bool { return o.holds(first, "stray/*.tail", 4) })
+			if time.Sleep(12 * time.Second); !othersFirst {
+				o.Start(second)
+				o.Start(third)
+			}
+			o.awaitEqualReplicas()
+		})
+	}
 }
 
 func TestADamagedLeaderIsCopiedAgain(t *testing.T) {

@@ -237,6 +237,9 @@ func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
 
 // openIn opens or creates a log in d. After a crash, this includes recovering the log.
 func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
+	if err := m.checkUnsavedTail(d, id); err != nil {
+		return nil, err
+	}
 	dir := d.strays.PartitionDir(id)
 	opts := m.recoveryOptions(d, id, topic)
 	s := m.settingsOf(m.image.Load(), topic)

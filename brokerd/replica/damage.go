@@ -80,6 +80,32 @@ func (p *Partition) watchRegion(offset, next int64) {
 	}
 }
 
+// unsavedTailError keeps a log closed and unchanged while the valid batches behind its damage do not fit into stray/. They
+// may be the last good copy. The replica is reported as lost, so that another one leads, and Reopen tries again.
+type unsavedTailError struct {
+	tail      stray.Tail
+	cause     error
+	notBefore time.Time
+}
+
+// Error implements error.
+func (e *unsavedTailError) Error() string {
+	return fmt.Sprintf("damaged at offset %d; the log stays closed until there is room to save its valid batches up to offset %d: %v",
+		e.tail.First, e.tail.Last, e.cause)
+}
+
+// Unwrap returns ErrNoSpace.
+func (*unsavedTailError) Unwrap() error { return ErrNoSpace }
+
+// checkUnsavedTail repeats a replica's unsavedTailError while it applies, because each recovery would read the log again.
+func (m *Manager) checkUnsavedTail(d *directory, id fsm.PartitionID) error {
+	_, err := m.partition(id)
+	if e, ok := errors.AsType[*unsavedTailError](err); ok && (time.Now().Before(e.notBefore) || d.checkFits(e.tail.Bytes) != nil) {
+		return e
+	}
+	return nil
+}
+
 // recoveryOptions returns the options for opening an assigned log.
 func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string) partlog.Options {
 	opts, img := m.logOptions(d, id), m.image.Load()
@@ -90,17 +116,16 @@ func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string
 	only := len(part.Replicas) == 1
 	opts.SaveTail = func(intact partlog.IntactTail) (err error) {
 		t := stray.Tail{ID: id, Topic: topic, First: intact.First, Last: intact.Last, LeaderEpoch: stray.CutByRecovery, Since: time.Now()}
-		t.GivenUp = only && t.Last >= t.First
-		logger := m.logger.With("topic", topic, "partition", id.Partition, "first_offset", t.First, "last_offset", t.Last)
-		full := d.checkFits(intact.Bytes + 2*d.space.reserve()) // the replica must still be able to fetch them again
-		if full == nil {
-			t.Path, err = stray.SaveTail(d.host.tails.fs, d.host.tails.dir, t, t.LeaderEpoch, intact.Write)
+		t.Bytes, t.GivenUp = intact.Bytes, only && t.Last >= t.First
+		if err := d.checkFits(intact.Bytes); err != nil {
+			return &unsavedTailError{tail: t, cause: err}
 		}
-		if full != nil || disk.IsFull(err) { // the broker must start to free space
-			logger.Error("no space to save the valid batches behind the damage", "error", errors.Join(full, err))
-			return nil
+		t.Path, err = stray.SaveTail(d.host.tails.fs, d.host.tails.dir, t, t.LeaderEpoch, intact.Write)
+		if disk.IsFull(err) { // the free space does not show a quota
+			return &unsavedTailError{tail: t, cause: err, notBefore: time.Now().Add(repairPause)}
 		} else if err == nil {
-			logger.Warn("saved the valid batches behind the damage", "path", t.Path)
+			m.logger.Warn("saved the valid batches behind the damage", "topic", topic, "partition", id.Partition,
+				"first_offset", t.First, "last_offset", t.Last, "path", t.Path)
 			m.purgeSoon() // refreshes GivenUp
 		}
 		return err

@@ -226,6 +226,7 @@ func (e *openError) Unwrap() error { return e.err }
 func unreadable(err error) bool {
 	for _, alone := range []error{
 		partlog.ErrIdentity, partlog.ErrUnsupportedVersion, partlog.ErrCorruptBatch, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR,
+		ErrNoSpace, // see unsavedTailError
 	} {
 		if errors.Is(err, alone) {
 			return true

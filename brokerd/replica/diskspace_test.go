@@ -2,6 +2,8 @@ package replica
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -67,6 +69,34 @@ func TestTheReserveIsGivenUpInSteps(t *testing.T) {
 			if got := s.open(id).fetchBytes(); got != step.fetchBytes {
 				t.Errorf("with %d free bytes a follower asks for %d, want %d", step.free, got, step.fetchBytes)
 			}
+		}
+	})
+}
+
+func TestADamagedLogOpensOnceItsValidBatchesFit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, setFree := onSmallDisk(t)
+		id := s.replicated(1)
+		s.wantNoSpace(id, false, false)
+		s.wantNoSpace(id, false, false)
+		dir := s.open(id).log.Dir()
+		segment := filepath.Join(dir, "00000000000000000000.log")
+		setFree(100)
+		content, err := os.ReadFile(segment)
+		content[len(content)/2-1] ^= 1
+		if err := errors.Join(err, s.Close(), os.WriteFile(segment, content, 0o600), os.Remove(filepath.Join(dir, "leader-epochs"))); err != nil {
+			t.Fatal(err)
+		}
+		s.start()
+		s.Reopen()
+		if kept, _ := os.ReadFile(segment); !slices.Equal(kept, content) || !errors.Is(s.FailedReplicas()[id], ErrNoSpace) {
+			t.Fatalf("%d of %d bytes are left: %v", len(kept), len(content), s.FailedReplicas())
+		}
+		setFree(4000) // half of the reserve
+		time.Sleep(reopenInterval)
+		s.Reopen()
+		if tails, err := s.open(id).dir.strays.Tails(); len(tails) != 1 {
+			t.Errorf("tails %v: %v", tails, err)
 		}
 	})
 }

@@ -38,8 +38,13 @@ func (b *probedBroker) brokenDirectory() *Problem {
 	return nil
 }
 
-// offlineReplicas finds replicas that cannot serve. For an older broker, only the metadata shows a failed directory.
+// offlineReplicas finds replicas that cannot serve. Until the broker's report arrives, only the metadata shows them.
 func (b *probedBroker) offlineReplicas(img *fsm.Image) *Problem {
+	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
+		topic, n := failed[0].GetTopic(), failed[0].GetPartitionId()
+		return newProblem(ProblemDisk, "correct that, and check the disk; its log names any further replicas. "+b.damageFix(img, topic, n),
+			"%s cannot use its replica of %s-%d: %s", b.name(), topic, n, failed[0].GetError())
+	}
 	offline := 0
 	for id := range img.PartitionsOf(b.ID) {
 		if p, ok := img.Partition(id); ok && !b.Online(p.DirectoryOf(b.ID)) {
@@ -49,11 +54,6 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *Problem {
 	if offline > 0 {
 		return newProblem(ProblemDisk, "its log names the directory; free space or replace the disk, then restart the broker",
 			"%s has %d replicas in a failed log directory", b.name(), offline)
-	}
-	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
-		topic, n := failed[0].GetTopic(), failed[0].GetPartitionId()
-		return newProblem(ProblemDisk, "correct that, and check the disk; its log names any further replicas. "+b.damageFix(img, topic, n),
-			"%s cannot use its replica of %s-%d: %s", b.name(), topic, n, failed[0].GetError())
 	}
 	return nil
 }
