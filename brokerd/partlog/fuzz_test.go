@@ -79,6 +79,11 @@ func FuzzRecover(f *testing.F) {
 	flipped := bytes.Clone(good)
 	flipped[100] ^= 1
 	f.Add(false, flipped, []byte{}, epochs, []byte{})
+	const startByte, recoveryPointByte = 16 + 27, 16 + 35
+	beyondEnd, trimmed := bytes.Clone(meta), bytes.Clone(meta)
+	beyondEnd[recoveryPointByte], trimmed[startByte] = 9, 6
+	f.Add(true, good, beyondEnd, epochs, snapshot)
+	f.Add(true, good[:len(good)/2], trimmed, epochs, snapshot) // the segment ends below the log start offset
 
 	f.Fuzz(func(t *testing.T, sealAll bool, segment, meta, epochs, snapshot []byte) {
 		disk := partlogtest.New()

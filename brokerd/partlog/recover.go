@@ -299,9 +299,7 @@ func (r *recovery) finish() error {
 		l.recovered.lostHead(start, r.segments[0].base)
 		start = r.segments[0].base
 	}
-	if r.end >= start || len(r.segments) == 0 {
-		l.recovered.lostTail(max(r.end, start), r.meta.recoveryPoint)
-	}
+	l.recovered.lostTail(max(r.end, start), r.meta.recoveryPoint)
 	if err := l.removeCompleteMarkAfterLoss(); err != nil {
 		return err
 	}
