@@ -23,11 +23,6 @@ func parseHeader(b []byte) (recordbatch.Header, error) {
 	case h.RecordCount < 0 || int64(h.RecordCount) > int64(h.LastOffsetDelta)+1:
 		return h, fmt.Errorf("%w: invalid record count %d for %d offsets", ErrCorruptBatch, h.RecordCount, int64(h.LastOffsetDelta)+1)
 	}
-	// Some clients send -1 or 0 as the max timestamp, and older versions of Skiff stored it unchanged. Fall back to the
-	// first record's timestamp, which is the base timestamp unless the broker has changed its meaning.
-	if h.MaxTimestamp <= 0 && h.Attributes&(recordbatch.AttrLogAppendTime|recordbatch.AttrDeleteHorizon) == 0 {
-		h.MaxTimestamp = max(h.MaxTimestamp, h.BaseTimestamp)
-	}
 	return h, nil
 }
 

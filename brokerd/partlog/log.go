@@ -63,6 +63,8 @@ type Log struct {
 	complete atomic.Bool
 	// wasCut is Cut.
 	wasCut atomic.Bool
+	// verified holds checksums of the last arguments of verifyOnce.
+	verified [8]atomic.Uint32
 
 	// mark is nil unless the log may use a journal. It changes only under both disk and writer.
 	mark atomic.Pointer[journalMark]

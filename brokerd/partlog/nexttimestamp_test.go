@@ -1,6 +1,12 @@
 package partlog_test
 
-import "testing"
+import (
+	"errors"
+	"testing"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
+)
 
 func TestNextTimestampInEverySegment(t *testing.T) {
 	l := newLog(t)
@@ -18,6 +24,23 @@ func TestNextTimestampInEverySegment(t *testing.T) {
 		}
 		if got, ok, err := l.NextTimestamp(offset, upTo); err != nil || ok != (offset < upTo) || ok && got != want {
 			t.Errorf("offset %d: got %d, %t, %v, want %d", offset, got, ok, err, want)
+		}
+	}
+}
+
+func TestNextTimestampRefusesADamagedHeader(t *testing.T) {
+	for position := range recordbatch.HeaderBytes {
+		disk := newDisk()
+		l := mustOpen(t, options(disk))
+		mustAppend(t, l, batchOf(t, 1, 100, 1000, nil), 0)
+		if _, _, err := l.NextTimestamp(0, 1); err != nil {
+			t.Fatal(err)
+		}
+		segment := get(t, disk, firstSegment)
+		segment[position] ^= 1
+		put(t, disk, firstSegment, segment)
+		if got, _, err := l.NextTimestamp(0, 1); !errors.Is(err, partlog.ErrCorruptBatch) {
+			t.Errorf("byte %d: got %d, %v", position, got, err)
 		}
 	}
 }

@@ -9,8 +9,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// claiming returns a batch of two records at time ts with a wrong max timestamp in its header. Older versions stored
-// such batches.
+// claiming returns a batch of two records at time ts with the given max timestamp in its header.
 func claiming(t fatalf, ts, newest int64) []byte {
 	b := batchOf(t, 2, 40, ts, nil)
 	recordbatch.SetMaxTimestamp(b, newest)
@@ -45,8 +44,6 @@ func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
 		// gone is the age at which the segment is deleted.
 		gone time.Duration
 	}{
-		{"a header of -1", claiming(t, ms, -1), day},
-		{"a header of 0", claiming(t, ms, 0), day},
 		{"records without a time", claiming(t, -1, -1), day},
 		{"microseconds", batchOf(t, 2, 40, ms*1000, nil), day},
 		{"an hour ahead", batchOf(t, 2, 40, written.Add(time.Hour).UnixMilli(), nil), day + time.Hour},
@@ -85,19 +82,18 @@ func closeAndOpen(t testing.TB, disk *partlogtest.CrashFS, l *partlog.Log) *part
 	return mustOpen(t, small(disk))
 }
 
-func TestLookUpsFindRecordsWhoseHeaderHasNoTime(t *testing.T) {
+func TestADamagedRecordCountDoesNotMakeRetentionDelete(t *testing.T) {
 	disk := newDisk()
-	l := mustOpen(t, small(disk))
-	for i := range 6 {
-		mustAppend(t, l, claiming(t, clock.Add(time.Duration(i)*time.Hour).UnixMilli(), -1), 0)
+	disk.SetClock(func() time.Time { return clock })
+	opts := options(disk)
+	opts.SegmentBytes = 100
+	l := mustOpen(t, opts)
+	mustAppend(t, l, claiming(t, -1, -1), 0)
+	mustAppend(t, l, batchOf(t, 2, 40, 1000, nil), 0)
+	segment := get(t, disk, firstSegment)
+	segment[recordbatch.HeaderBytes-1] ^= 2
+	put(t, disk, firstSegment, segment)
+	if _, err := l.Retain(partlog.RetentionPolicy{Age: time.Hour, Bytes: -1, UpTo: l.EndOffset()}, clock); err != nil || l.StartOffset() != 0 {
+		t.Errorf("the log starts at %d: %v", l.StartOffset(), err)
 	}
-	find := func(l *partlog.Log) {
-		t.Helper()
-		offset, _, _, ok, err := l.OffsetForTimestamp(clock.Add(90 * time.Minute).UnixMilli())
-		if err != nil || !ok || offset != 4 {
-			t.Errorf("found offset %d (%v), want 4: %v", offset, ok, err)
-		}
-	}
-	find(l)
-	find(closeAndOpen(t, disk, l))
 }

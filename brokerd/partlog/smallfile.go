@@ -17,7 +17,7 @@ const (
 	tmpSuffix         = ".tmp"
 )
 
-// newestVersion returns the newest format version for a magic. Older versions can still be read.
+// newestVersion returns the newest format version for a magic. Files without transactions use a lower one.
 func newestVersion(magic string) uint32 {
 	switch magic {
 	case timeIndexMagic:

@@ -2,6 +2,8 @@ package partlog
 
 import (
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"io"
 	"math"
 
@@ -59,7 +61,7 @@ func (l *Log) MaxTimestampOffset() (offset, timestamp int64, epoch int32, ok boo
 const skippedBatchesMax = 1000
 
 // NextTimestamp returns the timestamp of the first record between offset and upTo that is not a transaction marker. An
-// offset below the start of the log counts as the start. It reads only batch headers, so inside a batch it returns the
+// offset below the start of the log counts as the start. It decodes no records, so inside a batch it returns the
 // highest timestamp of that batch. After skippedBatchesMax markers, it returns the timestamp of the next one.
 func (l *Log) NextTimestamp(offset, upTo int64) (timestamp int64, ok bool, err error) {
 	err = l.readConsistent(func(v *view, end int64) (err error) {
@@ -76,13 +78,17 @@ func (l *Log) NextTimestamp(offset, upTo int64) (timestamp int64, ok bool, err e
 			if err != nil {
 				return err
 			}
+			var last recordbatch.Header
 			err = s.visit(position, func(_ File, h recordbatch.Header, _ int64) (more bool, _ error) {
-				if h.LastOffset() >= from && h.LastOffset() < to {
+				if last = h; h.LastOffset() >= from && h.LastOffset() < to {
 					timestamp, ok = timestampFrom(h, from), h.RecordCount > 0 && !h.IsControl() || skipped == skippedBatchesMax
 					skipped++
 				}
 				return !ok && h.NextOffset() < to, nil
 			})
+			if err == nil {
+				err = l.verifyOnce(v, max(from, s.base), to, last)
+			}
 			if err != nil {
 				return err
 			}
@@ -90,6 +96,21 @@ func (l *Log) NextTimestamp(offset, upTo int64) (timestamp int64, ok bool, err e
 		return nil
 	})
 	return timestamp, ok && err == nil, err
+}
+
+// verifyOnce verifies the batches from an offset up to the one with the header last, unless it has recently done that. A
+// group that has stopped would otherwise cost a whole batch of each partition in every sample of its lag.
+func (l *Log) verifyOnce(v *view, from, end int64, last recordbatch.Header) error {
+	sum := crc32.Checksum(fmt.Append(nil, from, last), castagnoli)
+	slot := &l.verified[sum%uint32(len(l.verified))]
+	if slot.Load() == sum {
+		return nil
+	}
+	err := v.visitVerified(from, end, func(_ File, h recordbatch.Header, _ int64) (bool, error) { return h != last, nil })
+	if err == nil {
+		slot.Store(sum)
+	}
+	return err
 }
 
 // timestampFrom estimates the timestamp of the first record of a batch that is at or after offset.
@@ -176,6 +197,9 @@ func (s *segment) visit(position int64, visitor func(file File, h recordbatch.He
 			h, err := w.header()
 			if errors.Is(err, io.EOF) {
 				return nil
+			}
+			if err == nil && h.RecordCount == 0 { // retention deletes a segment without records
+				err = w.checkCRC(h)
 			}
 			if err != nil {
 				return err
