@@ -121,7 +121,7 @@ func strayRecords(held *controllerv1.ListStraysResponse) (lines []string) {
 	if missing := held.GetMissingBrokers(); len(missing) > 0 {
 		lines = append(lines, fmt.Sprintf("brokers %s have not reported, and may have newer topics that they will delete; start them and check `skiff topic undelete --list`", ids(missing)))
 	}
-	return lines
+	return append(lines, omittedStrays(held)...)
 }
 
 // lateRecords names the replicas that truncate after the confirmation, because a leader was elected without them.

@@ -132,7 +132,17 @@ func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *clien
 	if missing := resp.GetMissingBrokers(); len(missing) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: brokers %v have not reported their replicas, so the list may be incomplete\n", missing)
 	}
+	printWarnings(cmd.ErrOrStderr(), omittedStrays(resp))
 	return output.Print(cmd.OutOrStdout(), u.f.format, list, table)
+}
+
+// omittedStrays returns a warning if the controller has shortened the list.
+func omittedStrays(resp *controllerv1.ListStraysResponse) []string {
+	if topics := resp.GetTopics(); len(topics) == 0 || len(topics[len(topics)-1].GetReplicas()) > 0 {
+		return nil
+	}
+	return []string{"brokers have too many stray replicas for one list: the last topics show none of theirs, and more topics may follow; " +
+		"`skiff broker purge --data-dir DIR` without --yes lists all of one broker"}
 }
 
 func summariseStray(t *controllerv1.StrayTopic) strayTopic {
@@ -142,8 +152,8 @@ func summariseStray(t *controllerv1.StrayTopic) strayTopic {
 		held[r.GetPartitionId()] = true
 		s.Bytes += r.GetSizeBytes()
 		since = max(since, r.GetSinceMs())
+		s.Held, s.Since = len(held), time.UnixMilli(since).UTC().Format(time.RFC3339)
 	}
-	s.Held, s.Since = len(held), time.UnixMilli(since).UTC().Format(time.RFC3339)
 	return s
 }
 
