@@ -66,6 +66,13 @@ groups:
         annotations:
           summary: "{{ $value }} brokers are fenced."
           command: skiff broker list
+      - alert: SkiffBrokerUnwritable
+        expr: max by (cluster) (skiff_unwritable_brokers) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} brokers have a full or hung log directory."
+          command: skiff doctor
       - alert: SkiffMetadataFault
         expr: skiff_image_fault == 1 or skiff_broker_metadata_frozen == 1 or skiff_broker_metadata_alarm == 1
         for: 1m

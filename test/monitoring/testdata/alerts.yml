@@ -11,6 +11,7 @@ healthy:
   kafka_controller_kafkacontroller_fencedbrokercount: 0
   kafka_controller_controllerstats_uncleanleaderelections_total: 2
   skiff_balancer_problems: 0
+  skiff_unwritable_brokers: 0
   skiff_quorum_voters: 3
   skiff_quorum_failure_tolerance: 1
   skiff_quorum_voters{instance="follower:1"}: 0
@@ -86,6 +87,7 @@ cases:
   - {fires: SkiffLogDirOffline, minute: 1, series: {kafka_log_logmanager_offlinelogdirectorycount: 1}}
   - {fires: SkiffLogDirNearlyFull, quiet: 4, minute: 5, series: {'skiff_broker_log_dir_free_bytes{dir="/data"}': 9000}}
   - {fires: SkiffLogDirFullWithinADay, quiet: 60, minute: 61, series: {'skiff_broker_log_dir_free_bytes{dir="/data"}': 50000-40x61}}
+  - {fires: SkiffBrokerUnwritable, minute: 1, series: {skiff_unwritable_brokers: 1}}
   - {fires: SkiffLogDirFull, minute: 1, series: {'skiff_broker_log_dir_full{dir="/data"}': 1}}
   - {fires: SkiffUncleanablePartitions, quiet: 4, minute: 5, series: {kafka_log_logcleanermanager_uncleanable_partitions_count: 1}}
   - {fires: SkiffConsumerLagGrows, quiet: 20, minute: 21, series: {'skiff_consumergroup_lag_seconds{consumergroup="g",topic="t"}': 0+60x21}}
