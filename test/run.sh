@@ -79,6 +79,10 @@ suite() {
 	long/balance) ## add, kill, fill, restart and remove brokers under load with balance.mode=auto (needs root; RUN)
 		verbose 20m "${RUN:-^TestBalancer}" ./test/moves -balance
 		;;
+	long/models) ## run the packages with model tests on CHECKS=1000 new random cases each (SEED repeats a failure; RUN)
+		RAPID_SEED=${SEED:-0} RAPID_CHECKS=${CHECKS:-1000} TIMEOUT=60m report go_test_in_memory -run "${RUN:-.}" \
+			$(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net\/rapid/ {print $1}')
+		;;
 	long/mutants) ## disable one safety check at a time, and check that a test fails (ARGS="-suite guard")
 		go run ./test/mutants "${args[@]:1}"
 		;;
@@ -215,6 +219,8 @@ GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false"
 export CGO_ENABLED=0 GOFLAGS
 # The race detector waits for a second at the end of every process, and some tests start many.
 export GORACE=atexit_sleep_ms=100
+# The model tests draw the same cases in every run, so that a change cannot fail by chance. 0 draws new ones.
+export RAPID_SEED=${RAPID_SEED:-1}
 
 # verbose TIMEOUT TESTS PACKAGE [FLAG...] runs tests and shows their log.
 verbose() { go test -tags "$TAGS" -count=1 -v -timeout "$1" -run "$2" "$3" -args "${@:4}" "${args[@]:1}"; }
