@@ -30,8 +30,7 @@ type Token struct {
 	Renewers []string
 	// The times are in Unix milliseconds. Only ExpiryTimeMs can change, and it never exceeds MaxTimeMs.
 	IssueTimeMs, ExpiryTimeMs, MaxTimeMs int64
-	// Credentials verify the HMAC in a SCRAM login. They are sorted by mechanism and never change. Tokens from older
-	// versions have none.
+	// Credentials verify the HMAC in a SCRAM login. They are sorted by mechanism and never change.
 	Credentials []ScramCredential
 }
 
@@ -115,7 +114,7 @@ func (t *Token) sum() sum {
 		c = c.string(r)
 	}
 	c = c.int64(t.IssueTimeMs).int64(t.ExpiryTimeMs).int64(t.MaxTimeMs)
-	for _, k := range t.Credentials { // without a count, so that older tokens keep their digest
+	for _, k := range t.Credentials { // the last field needs no count
 		c = c.int32(int32(k.Mechanism)).int32(k.Iterations).string(string(k.Salt)).string(string(k.StoredKey)).string(string(k.ServerKey))
 	}
 	return c.sum()

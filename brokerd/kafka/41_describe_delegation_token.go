@@ -67,8 +67,8 @@ func (s *Server) ownHMACs(ctx context.Context, c *call) (map[string][]byte, erro
 	}
 	s.awaitMetadata(ctx, own.GetMetadataOffset())
 	hmacs := map[string][]byte{}
-	for i := range min(len(own.GetTokens()), len(own.GetHmacs())) { // an older controller sends no HMACs
-		hmacs[own.GetTokens()[i].GetTokenId()] = own.GetHmacs()[i]
+	for i, hmac := range own.GetHmacs() {
+		hmacs[own.GetTokens()[i].GetTokenId()] = hmac
 	}
 	return hmacs, nil
 }

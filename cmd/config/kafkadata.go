@@ -54,14 +54,14 @@ func RefuseKafkaDirectory(dir, setting string) error {
 	}
 }
 
-// belongsToKafka reports whether dir has Kafka's meta.properties, and no earlier version has started there.
+// belongsToKafka reports whether dir has Kafka's meta.properties.
 func belongsToKafka(dir string) bool {
 	exists := func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, name))
 		return err == nil
 	}
-	// A data directory has the file meta, and a broker's separate metadata.log.dir has log-dirs.
-	if !exists("meta.properties") || exists("meta") || exists("log-dirs") {
+	// The file meta identifies a quorum node, even if its own meta.properties is damaged.
+	if !exists("meta.properties") || exists("meta") {
 		return false
 	}
 	text, err := readBounded(filepath.Join(dir, "meta.properties"))

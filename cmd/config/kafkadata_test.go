@@ -13,8 +13,7 @@ func TestOnlyKafkasDirectoriesAreRefused(t *testing.T) {
 	}{
 		"empty":                              {},
 		"of Kafka":                           {map[string]string{"meta.properties": "version=1"}, true},
-		"used by an earlier version":         {map[string]string{"meta.properties": "version=1", "meta": ""}, false},
-		"metadata log of an earlier version": {map[string]string{"meta.properties": "version=1", "log-dirs": ""}, false},
+		"quorum node with a damaged header":  {map[string]string{"meta.properties": "version=1", "meta": ""}, false},
 		"quorum node that has lost its meta": {map[string]string{"meta.properties": "# Written by Skiff for Kafka's tools."}, false},
 	} {
 		dir := t.TempDir()

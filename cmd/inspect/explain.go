@@ -169,7 +169,7 @@ func (c *Cluster) explainMissing(ctx context.Context, img *fsm.Image, q Question
 }
 
 // live fetches the details that only the active controller has. It returns nil if there is no such controller or if it
-// is of an older version: an explanation must work then, too.
+// does not respond: an explanation must work then, too.
 func (c *Cluster) live(ctx context.Context, req *controllerv1.DiagnoseRequest) *controllerv1.DiagnoseResponse {
 	ctx, cancel := WithCatchUpTimeout(ctx, c.cfg.Timeout)
 	defer cancel()

@@ -42,11 +42,8 @@ type MemberChange struct {
 	Waiting string `json:"waiting"`
 }
 
-// setMembership stores the active controller's view. m is nil if the controller runs an older version.
+// setMembership stores the active controller's view.
 func (s *Quorum) setMembership(m *quorumv1.Membership) {
-	if m == nil {
-		return
-	}
 	set := VoterSetOf(m)
 	s.Tolerance, s.Changes = &set, nil
 	for _, member := range m.GetMembers() {

@@ -172,9 +172,6 @@ func (f *recoverFlow) noteRollback(leader inspection) {
 	st := leader.GetStatus()
 	f.rolledBack, f.rolledBackLeader, f.lostBrokers, f.rolledBackBrokers = true, st.GetNodeId(), nil, nil
 	f.rolledBackEnd = recovery.Position{Epoch: st.GetControllerEpoch(), Next: st.GetNextMetadataOffset()}
-	if !slices.ContainsFunc(leader.GetBrokers(), (*quorumv1.BrokerPosition).GetLost) {
-		return // an older build does not say which brokers have the lost changes
-	}
 	for _, b := range leader.GetBrokers() {
 		if b.GetLost() {
 			f.lostBrokers = append(f.lostBrokers, b.GetBrokerId())

@@ -1,7 +1,6 @@
 package bootstrap
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,20 +11,11 @@ import (
 )
 
 func TestARollbackNeverExcludesAllBrokers(t *testing.T) {
-	for name, tc := range map[string]struct {
-		marksLost bool
-		want      []int32
-	}{
-		"leader of this build":     {marksLost: true, want: []int32{2}},
-		"leader of an older build": {},
-	} {
-		var f recoverFlow
-		f.noteRollback(inspection{InspectResponse: &quorumv1.InspectResponse{
-			Brokers: []*quorumv1.BrokerPosition{{BrokerId: 1, Lost: tc.marksLost}, {BrokerId: 2}},
-		}})
-		if !slices.Equal(f.rolledBackBrokers, tc.want) {
-			t.Errorf("%s: the copies of the brokers %v are excluded, want %v", name, f.rolledBackBrokers, tc.want)
-		}
+	var f recoverFlow
+	f.noteRollback(reportsAt("c1:9093", 0, 1, 2))
+	w := recovery.Witness{BrokerID: 2}
+	if f.excludeIfRolledBack(&w); w.Unusable != "" {
+		t.Errorf("no broker has the lost changes, but a copy is excluded: %s", w.Unusable)
 	}
 }
 

@@ -9,8 +9,7 @@ func (e *Explanation) refusedRegistration(f Facts) {
 	}
 }
 
-// sharedAddress reports another broker with the same address. Older versions accepted such registrations, and a fenced
-// broker can lose its address to a new one.
+// sharedAddress reports another broker with the same address. A fenced broker can lose its address to a new one.
 func (e *Explanation) sharedAddress(f Facts, b *fsm.Broker) {
 	if rival, address := f.Image.AddressRival(b); rival != nil {
 		e.because("brokers %d and %d both advertise %s, so only one of them can be reached", b.ID, rival.ID, address)

@@ -19,7 +19,7 @@ import (
 )
 
 // checkUnset rejects unknown keys, because the controller would report a typo as a success. An unknown key that is
-// currently set, for example by an older version, is accepted.
+// currently set, for example by a newer version, is accepted.
 func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []string) error {
 	unknown := slices.DeleteFunc(slices.Clone(keys), target.lookup)
 	if len(unknown) == 0 {
