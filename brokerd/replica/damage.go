@@ -113,10 +113,9 @@ func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string
 	if ok && m.continuesPast && img.Confirmed() && !part.AwaitingInventory {
 		opts.EpochLimit = part.LeaderEpoch + 1
 	}
-	only := len(part.Replicas) == 1
 	opts.SaveTail = func(intact partlog.IntactTail) (err error) {
 		t := stray.Tail{ID: id, Topic: topic, First: intact.First, Last: intact.Last, LeaderEpoch: stray.CutByRecovery, Since: time.Now()}
-		t.Bytes, t.GivenUp = intact.Bytes, only && t.Last >= t.First
+		t.Bytes, t.GivenUp = intact.Bytes, len(part.Replicas) == 1 && t.Last >= t.First
 		if err := d.checkFits(intact.Bytes); err != nil {
 			return &unsavedTailError{tail: t, cause: err}
 		}

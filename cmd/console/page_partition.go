@@ -49,10 +49,8 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 		return nil, notFound(fmt.Sprintf("its partitions are 0 to %d", t.Partitions-1), "topic %s has no partition %d%s", t.Name, n, thenOrNow(r))
 	}
 	measured := c.measureTopic(r, t.Topic, n)
-	if !r.Past && state.Leader != state.Replicas[0] {
+	if c.awaitAdvice(r); !r.Past && state.Leader != state.Replicas[0] {
 		c.diagnosis(r) // the metadata does not show that the preferred replica is damaged
-	} else {
-		c.awaitAdvice(r)
 	}
 	explained, err := c.past.Explain(r.moment, inspect.Question{Topic: t.Name, Partition: &n})
 	if err != nil {

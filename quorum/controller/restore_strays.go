@@ -89,7 +89,6 @@ func (t *strayTopic) add(broker int32, h replicaLog) {
 
 // ListStrays lists the deleted topics and partitions that can still be recovered from brokers. It also names the
 // brokers that have not reported, because the list may be incomplete without them.
-//
 // Topics beyond maxListed replicas are listed without their replicas. A list that omits topics always ends with such a one.
 func ListStrays(img *fsm.Image, env *Env, _ *controllerv1.ListStraysRequest) Decision[*controllerv1.ListStraysResponse] {
 	reply := &controllerv1.ListStraysResponse{}

@@ -114,10 +114,8 @@ func (p *purging) run(cmd *cobra.Command) error {
 	if !p.givenUp && slices.ContainsFunc(tails, func(r strayReplica) bool { return r.GivenUp }) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "files that end in .given-up.tail may hold acknowledged records; print them with `skiff log dump FILE`, and delete them with --given-up --yes")
 	}
-	for _, r := range list {
-		if r.Damaged && !r.Removed {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s is from a damaged log, and may be the last good copy of some records; check `skiff doctor` before you delete it with --damaged --yes\n", r.Stray)
-		}
+	if slices.ContainsFunc(list, func(r strayReplica) bool { return r.Damaged && !r.Removed }) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "the files of damaged logs were kept, because they may be the last good copy of some records; check `skiff doctor` before you delete them with --damaged --yes")
 	}
 	return nil
 }

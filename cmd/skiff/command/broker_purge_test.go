@@ -100,7 +100,7 @@ func TestPurgeKeepsWhatIsLeftOfADamagedLog(t *testing.T) {
 	if err := errors.Join(err, (&partlog.Damage{Err: partlog.ErrCorruptBatch}).Save(nil, logs[0])); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, stderr := purge(t, dir, "--yes", "--force"); code != exit.CodeOK || strings.Count(stderr, "--damaged") != 2 {
+	if code, _, stderr := purge(t, dir, "--yes", "--force"); code != exit.CodeOK || !strings.Contains(stderr, "--damaged") {
 		t.Fatalf("exit %d, %s", code, stderr)
 	}
 	if code, list, _ := purge(t, dir, "--yes", "--damaged"); code != exit.CodeOK || len(list) != 2 || !list[0].Removed || !list[1].Removed {
