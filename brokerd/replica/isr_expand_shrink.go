@@ -22,7 +22,7 @@ func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 
 // maybeShrink proposes to remove all ISR members that have lagged for longer than replica.lag.time.max.ms.
 //
-// The check runs lagChecks times in that period. With the default of 30 s, a stuck follower is proposed for removal
+// The check runs LagChecks times in that period. With the default of 30 s, a stuck follower is proposed for removal
 // after 30 to 35 s.
 func (l *leader) maybeShrink(v view) (isrProposal, bool) {
 	if l.isr.pending() {

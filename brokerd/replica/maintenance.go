@@ -15,14 +15,14 @@ const strayInterval = 10 * time.Minute
 // reclaimInterval is how often retention runs in a directory that is short of space.
 const reclaimInterval = 2 * time.Second
 
-// lagChecks is the number of checks of the followers in each replica.lag.time.max.ms. Kafka has 2. But an idle partition
+// LagChecks is the number of checks of the followers in each replica.lag.time.max.ms. Kafka has 2. But an idle partition
 // drops a lost follower only at the first check after a write, and a transaction writes to several partitions in turn.
-const lagChecks = 6
+const LagChecks = 6
 
 // runMaintenance runs the periodic tasks: shrinking ISRs, checkpointing high watermarks, and deleting expired segments
 // and strays.
 func (m *Manager) runMaintenance(ctx context.Context) {
-	lag := time.NewTicker(m.cfg.LagMax / lagChecks)
+	lag := time.NewTicker(m.cfg.LagMax / LagChecks)
 	defer lag.Stop()
 	checkpoint := time.NewTicker(m.cfg.CheckpointInterval)
 	defer checkpoint.Stop()

@@ -25,6 +25,10 @@ type broker struct {
 	// poweredOff is set while the host has no power.
 	poweredOff bool
 
+	// Until unwritableUntil the broker reports its disks as full, or as hung. They still accept writes.
+	unwritableUntil int64
+	hung            bool
+
 	// The following fields are on disk.
 	durable       *fsm.Image // the synced part of the metadata log
 	logged        *fsm.Image // the whole metadata log, synced or not
@@ -126,8 +130,8 @@ func (b *broker) boot() {
 	b.follow()
 	b.keepFollowing()
 	b.runSession()
-	b.every(b.s.opt.Lag/2, b.shrinkAll)
-	b.every(5*time.Second, b.checkpoint)
+	b.every(b.s.opt.LagCheck, b.shrinkAll)
+	b.every(replica.DefaultCheckpointInterval, b.checkpoint)
 	b.every(time.Second, b.reportLogs)
 	b.every(time.Second, func() { b.logged, b.durable = b.img, b.img })
 }
@@ -306,6 +310,9 @@ func (b *broker) heartbeat() {
 		BrokerId: b.id, BrokerEpoch: b.life.Epoch, MetadataOffset: applied,
 		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: t.sequence,
 		OfflineDirectories: b.outages(),
+	}
+	if s.agenda.now < b.unwritableUntil {
+		req.UnwritableDirectories, req.DiskHung = b.usable(), b.hung
 	}
 	n, life := b.controller(), b.proc.life
 	l := b.linkTo(n)

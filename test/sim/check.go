@@ -34,6 +34,8 @@ type checker struct {
 	// head is the newest image on any node. digests holds the digest of every image so far, by next metadata offset.
 	head    *fsm.Image
 	digests map[int64]fsm.Digest
+	// backup is the oldest image that has the topics of head.
+	backup *fsm.Image
 	// effective counts the entries that took effect.
 	effective int
 	// topicNames includes deleted topics.
@@ -63,7 +65,7 @@ type checker struct {
 
 func newChecker(s *Sim, genesis *fsm.Image) *checker {
 	c := &checker{
-		s: s, head: genesis, digests: map[int64]fsm.Digest{genesis.NextOffset(): genesis.Digest()},
+		s: s, head: genesis, backup: genesis, digests: map[int64]fsm.Digest{genesis.NextOffset(): genesis.Digest()},
 		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*partitionModel{}, requests: map[fsm.UUID]*requestState{}, settings: newSettings(genesis), registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
 		active: map[int32]bool{}, stopping: map[int32]bool{}, drained: map[int32]bool{},
 	}
@@ -159,6 +161,7 @@ func (c *checker) advance(n *node, env *metadatav1.Envelope, res fsm.Result) {
 	}
 	c.settings.keep(c.head.NextOffset())
 	c.keepMoves()
+	c.keepBackup(res.Delta)
 	if touchesConfigs(res.Delta) {
 		c.configured(n.name, res.Image)
 	}
@@ -191,7 +194,7 @@ func (c *checker) noteActive(r *metadatav1.Record) {
 			c.stopping[id] = ch.GetInControlledShutdown()
 		}
 		if ch.Hold != nil {
-			c.drained[id] = ch.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_DRAINED
+			c.drained[id] = ch.GetHold() != holdNone
 		}
 		if ch.Fenced != nil {
 			c.active[id] = !ch.GetFenced()

@@ -13,6 +13,9 @@ import (
 // stepped checks a Core after a step (I3, I20, I21).
 func (c *checker) stepped(n *node) {
 	st := n.core.Status()
+	if st.Active {
+		n.noteSilence()
+	}
 	switch {
 	case st.Counts.FoldFailures > 0:
 		c.s.fail(3, "%s made a decision that does not fold", n.name)

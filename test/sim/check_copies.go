@@ -124,7 +124,7 @@ func (c *checker) droppedReplicas(id fsm.PartitionID, was, t *partitionModel, dr
 
 // elected checks that a new leader has every acknowledged record that another replica has.
 func (c *checker) elected(id fsm.PartitionID, was, t *partitionModel) {
-	unclean := c.allowsLoss(id.Topic) && !was.counts(t.leader)
+	unclean := c.allowsLoss(id.Topic) && !was.counts(t.leader) && c.reason != restoreForced
 	if !was.counts(t.leader) && c.reason != completeLog {
 		t.lossyEpoch = t.leaderEpoch
 	}
@@ -145,12 +145,17 @@ func (c *checker) elected(id fsm.PartitionID, was, t *partitionModel) {
 }
 
 // mayBePassedOver reports whether unclean recovery may elect a leader that lacks records of another replica. That is
-// the case if that replica was out of sync, and it was unavailable or its log has diverged.
+// the case if that replica was out of sync, and it was unavailable or its log has diverged. After a restore,
+// only an operator may pass over a replica, and only an unavailable one.
 func (c *checker) mayBePassedOver(id fsm.PartitionID, was *partitionModel, leader, broker int32) bool {
 	elected, other := c.s.brokerByID(leader).disk(id), c.s.brokerByID(broker).disk(id)
+	reg, registered := c.head.Broker(broker)
+	reported := registered && was.reports[broker] == inventoryKey{c.head.ClaimOffset(), reg.Epoch, was.leaderEpoch}
 	switch {
-	case was.counts(leader) || was.counts(broker):
+	case was.counts(leader) || was.counts(broker) || c.reason == restoreComplete:
 		return false
+	case c.reason == restoreForced:
+		return !reported || !c.available(was, broker)
 	case elected.short || !contains(other.records(), elected.records()): // short: it lost power after its report
 		return true
 	case slices.Contains(was.lastKnown, broker):
@@ -158,8 +163,6 @@ func (c *checker) mayBePassedOver(id fsm.PartitionID, was *partitionModel, leade
 	case !c.available(was, broker):
 		return true
 	}
-	reg, _ := c.head.Broker(broker)
-	reported := was.reports[broker] == inventoryKey{c.head.ClaimOffset(), reg.Epoch, was.leaderEpoch}
 	return !reported && time.Duration(c.s.agenda.now-was.leaderlessSince) >= reportWait
 }
 

@@ -117,13 +117,13 @@ func (s *Sim) watchSessions() {
 		return
 	}
 	s.check.watchDirectories(n)
-	timeout := s.sessionLimit(n)
 	for _, b := range s.brokers {
 		reg, ok := n.img.Broker(b.id)
 		if !ok || reg.Fenced {
 			continue
 		}
-		silent := time.Duration(s.agenda.now - max(n.heard[b.id], n.openedAt, n.thawedAt))
+		last := max(n.heard[b.id], n.openedAt, n.thawedAt)
+		silent, timeout := time.Duration(s.agenda.now-last), s.sessionLimit(n, last)
 		if silent > timeout+s.opt.Session/8+fencingSlack {
 			s.fail(7, "%s sent no heartbeat for %s but is not fenced; the session timeout is %s", b.name, silent, timeout)
 			return
@@ -131,19 +131,27 @@ func (s *Sim) watchSessions() {
 	}
 }
 
-// sessionLimit returns how long the active controller n may wait for a heartbeat now.
-func (s *Sim) sessionLimit(n *node) time.Duration {
-	silent := 0
+// noteSilence notes whether several brokers are fenced, disconnected or late. It runs after each step of the active
+// controller, because even a moment of that extends a session.
+func (n *node) noteSilence() {
+	s, silent := n.s, 0
 	for _, b := range s.brokers {
-		if reg, ok := n.img.Broker(b.id); ok && reg.Fenced || !b.up || s.agenda.now-n.heard[b.id] > int64(s.opt.Session/3) {
+		reg, ok := n.img.Broker(b.id)
+		late := n.heard[b.id] < max(s.agenda.now-int64(s.opt.Session/3), n.openedAt, n.thawedAt)
+		if ok && reg.Fenced || late || !has(n.links, b.talk.link) {
 			silent++
 		}
 	}
 	if silent > 1 {
 		n.severalSilentAt = s.agenda.now
 	}
+}
+
+// sessionLimit returns how long the active controller n may wait for a broker that has been silent since last. When the
+// others have returned, the session is still extended by twice the silence until then (ADR 0021).
+func (s *Sim) sessionLimit(n *node, last int64) time.Duration {
 	if s.agenda.now-n.severalSilentAt > int64(s.opt.Session) {
-		return s.opt.Session
+		return min(s.opt.Session+2*time.Duration(max(n.severalSilentAt-last, 0)), s.opt.LongSession)
 	}
-	return max(s.opt.Session, s.opt.LongSession) * 3 / 2 // the first waits for the others for half a timeout
+	return s.opt.LongSession * 3 / 2 // the first waits for the others for half a timeout
 }

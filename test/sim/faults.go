@@ -38,6 +38,9 @@ func (s *Sim) inject(f fault) {
 	if rnd.IntN(3) == 0 {
 		lasts = time.Duration(rnd.Int64N(int64(3 * s.opt.Session)))
 	}
+	if s.opt.Lag > 3*s.opt.Session && rnd.IntN(16) == 0 { // some faults must outlast every timeout
+		lasts = time.Duration(rnd.Int64N(int64(2 * s.opt.Lag)))
+	}
 	n, b, other := s.nodes[rnd.IntN(len(s.nodes))], s.brokers[rnd.IntN(len(s.brokers))], s.brokers[rnd.IntN(len(s.brokers))]
 	if l := s.raft.leader; l != nil && rnd.IntN(2) == 0 {
 		n = l

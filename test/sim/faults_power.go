@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/replica"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 // injectOutage injects one of the faults that can leave a single complete copy of a partition (I24).
@@ -62,10 +63,18 @@ func (s *Sim) whileMoving(rnd *rand.Rand, lasts time.Duration) bool {
 			s.killAndRestart(s.brokerByID(id), true, lasts)
 		}
 	}
+	s.reassign(h, nil)
+	return true
+}
+
+// reassign moves a partition to the target replicas. A nil target cancels the reassignment.
+func (s *Sim) reassign(h *hosted, target []int32) {
 	mover := s.operators[0]
 	m := &move{&controllerv1.AlterReassignmentsRequest{Partitions: []*controllerv1.Reassignment{{Topic: h.topic, PartitionId: h.id.Partition}}}}
+	if target != nil {
+		m.req.Partitions[0].Replicas = &metadatav1.BrokerIDs{Ids: target}
+	}
 	mover.ask(m, opOf(s, s.plant.alterReassignments, m.req, mover.name, movesKind), func() {})
-	return true
 }
 
 // wipe kills a broker, and deletes its logs of the partitions that continue without it. They start again from the

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	fetchWait        = 500 * time.Millisecond
+	fetchWait        = replica.DefaultFetchWaitMax
 	fetchTimeout     = 10 * time.Second
 	fetchBackoff     = 20 * time.Millisecond
 	fetchBackoffMax  = time.Second

@@ -67,6 +67,7 @@ type flags struct {
 	plant, without          string
 	verbose, trace, noSmall bool
 	outages, transactions   bool
+	restore                 bool
 }
 
 func (f *flags) parse() {
@@ -76,11 +77,12 @@ func (f *flags) parse() {
 	flag.IntVar(&f.seconds, "seconds", 0, "stop after this many seconds of real time; 0 runs all seeds")
 	flag.IntVar(&f.steps, "steps", 0, "number of events before all faults are healed; 0 means 90 s of virtual time")
 	flag.DurationVar(&f.duration, "duration", 0, "virtual time before all faults are healed")
-	flag.DurationVar(&f.elections, "elections", 0, "mean pause between requests that elect leaders or drain brokers; 0 sends none")
+	flag.DurationVar(&f.elections, "elections", 0, "mean pause between requests and disk reports that move leaders; 0 sends none")
 	flag.StringVar(&f.plant, "plant", "", "deliberate bug to enable, to test the checkers")
 	flag.StringVar(&f.without, "without", "", "comma-separated list of things to disable: fault numbers, moves, configs, directories, deletes")
 	flag.BoolVar(&f.outages, "outages", false, "inject mostly power failures, and leave out the clients that create topics")
 	flag.BoolVar(&f.transactions, "transactions", false, "run transactions and a KIP-848 group instead of the other clients")
+	flag.BoolVar(&f.restore, "restore", false, "end the faults with a restore of the quorum from an old snapshot")
 	flag.BoolVar(&f.verbose, "v", false, "print a summary of each run")
 	flag.BoolVar(&f.trace, "trace", false, "print every event")
 	flag.BoolVar(&f.noSmall, "no-shrink", false, "do not shrink a failing run")
@@ -96,6 +98,9 @@ func (f *flags) options(seed uint64) Options {
 		o = o.withTransactions()
 	}
 	o.Steps, o.Plant, o.Elections = f.steps, Plant(f.plant), f.elections
+	if f.restore {
+		o = o.withRestore()
+	}
 	if f.duration > 0 {
 		o.Duration = f.duration
 	}
@@ -120,7 +125,7 @@ func (f *flags) one(seed uint64) bool {
 	f.say("%s\nseed %d breaks %s", strings.Join(s.Trace(), "\n"), seed, v)
 	if !f.noSmall {
 		small, last := Shrink(o, v)
-		f.say("smaller: sim -seed %d -outages=%t -transactions=%t -elections %s -steps %d -without '%s' -plant '%s'\n%s", seed, f.outages, f.transactions, f.elections, small.Steps, formatWithout(small.Without), small.Plant, last)
+		f.say("smaller: sim -seed %d -outages=%t -transactions=%t -restore=%t -elections %s -steps %d -without '%s' -plant '%s'\n%s", seed, f.outages, f.transactions, f.restore, f.elections, small.Steps, formatWithout(small.Without), small.Plant, last)
 	}
 	return false
 }

@@ -44,7 +44,7 @@ type node struct {
 	// applying is set while applyCommitted is scheduled.
 	applying bool
 	contacts []active.Contact
-	// severalSilentAt is when watchSessions last saw more than one broker that was down or late.
+	// severalSilentAt is when noteSilence last saw more than one broker that was down or late.
 	severalSilentAt int64
 	waiting         map[*active.Op]func(active.Outcome)
 	// desk and links hold the state of the brokers' sessions.

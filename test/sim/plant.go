@@ -71,9 +71,11 @@ const (
 	DropTails Plant = "tail-not-kept"
 	// SkipFlush makes brokers ignore flush.messages=1.
 	SkipFlush Plant = "flush-ignored"
+	// TrustSnapshot reports all logs as empty after a restore, except on the leader in the snapshot.
+	TrustSnapshot Plant = "snapshot-leader-trusted"
 )
 
-// Plants lists the faults that the default options can reveal. The last three above need power failures.
+// Plants lists the faults that the default options can reveal. The last four above need power failures or a restore.
 var Plants = []Plant{
 	SkipClaim, SkipFirst, SkipLineage, SkipEpoch, StaleClaim, HighTooEarly, WidenAlone, ShrinkAlone, AnswerEarly, AckEarly,
 	ForgetEpochs, Unclean, NeverExpire, EndMovesEarly, ForgetMoves, KeepRemoved, TuneWrong, SkipConfigs, IgnoreMinISR, StaleRefusals,
@@ -198,7 +200,9 @@ func (p Plant) forget(f *replica.FetchPartition) {
 // inventory returns what a broker reports about the log of a leaderless partition.
 func (p Plant) inventory(h *hosted, part fsm.Partition) *controllerv1.ReplicaInventory {
 	r := h.solo.Inventory()
-	if p == IgnoreLongerLogs && !slices.Contains(slices.Concat(part.ELR, part.LastKnownELR), h.b.id) {
+	old, _ := h.b.s.check.backup.Partition(h.id)
+	if p == IgnoreLongerLogs && !slices.Contains(slices.Concat(part.ELR, part.LastKnownELR), h.b.id) ||
+		p == TrustSnapshot && part.AwaitingInventory && old.Leader != h.b.id {
 		r.LastLeaderEpoch, r.LogStartOffset, r.LogEndOffset, r.EarlierEpochs = -1, 0, 0, nil
 	}
 	return r

@@ -122,7 +122,7 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 
 // decide submits a heartbeat to the Core, and then the broker's final heartbeat if that arrived meanwhile.
 func (n *node) decide(call *beat) {
-	op := active.NewOp(n.s.plant.heartbeat, call.req, &metadatav1.Cause{RequestKind: "BrokerHeartbeat"}, fsm.UUID{}).AllowStale()
+	op := active.NewOp(interruptible(n.s, n.s.plant.heartbeat), call.req, &metadatav1.Cause{RequestKind: "BrokerHeartbeat"}, fsm.UUID{}).AllowStale()
 	n.submit(op, heartbeatTimeout, func(out active.Outcome) {
 		id := call.req.GetBrokerId()
 		resp, _ := out.Reply.(*controllerv1.SessionResponse)

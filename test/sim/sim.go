@@ -8,11 +8,14 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/invariants"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // Options configure a run. Equal options give equal runs.
@@ -29,7 +32,9 @@ type Options struct {
 	Depth int
 	// Session is the brokers' session timeout. Lag is replica.lag.time.max.ms.
 	Session, Lag time.Duration
-	// LongSession applies while many brokers are silent. Most faults must outlast it, or few runs would lose a whole ISR.
+	// LagCheck is the time between a leader's checks of its followers.
+	LagCheck time.Duration
+	// LongSession applies while many brokers are silent.
 	LongSession time.Duration
 	// ProposeTimeout bounds the wait for one entry.
 	ProposeTimeout time.Duration
@@ -41,11 +46,13 @@ type Options struct {
 	Moves, Configs time.Duration
 	// Deletes is the mean pause between DeleteRecords requests for a topic; 0 disables them.
 	Deletes time.Duration
-	// Elections is the mean pause between requests that elect leaders or drain brokers; 0 disables them. Leaders are
+	// Elections is the mean pause between requests and disk reports that move leaders; 0 disables them. Leaders are
 	// then also balanced after ten such pauses, and not after 5 minutes.
 	Elections time.Duration
 	// Outages makes half of all faults power failures of several brokers, or wiped followers.
 	Outages bool
+	// Restore ends the faults with the loss of the quorum, and a restore of an old snapshot. Set it with withRestore.
+	Restore bool
 	// Transactions replaces the plain producers and consumers with those of transactions and of a KIP-848 group.
 	Transactions bool
 	// Unclean allows unclean elections in topics with producers. After one, the partition is not checked for lost
@@ -73,12 +80,18 @@ type Options struct {
 	Plant Plant
 }
 
+// firstProductionSeed is above the seeds in which tests look for planted bugs and mutants.
+const firstProductionSeed = 1000
+
 // DefaultOptions derives the cluster size, workload and fault rate from a seed.
+//
+// From firstProductionSeed on, every fourth seed has the timers and the pipeline depth of production. The others may have
+// a deeper pipeline. More faults outlast their timeouts, so more runs shrink an ISR or lose all of it.
 func DefaultOptions(seed uint64) Options {
 	rnd := rand.New(rand.NewPCG(seed, 0x0f))
 	o := Options{
 		Seed: seed, Duration: 90 * time.Second, Controllers: 3 + 2*rnd.IntN(2), Brokers: 3 + rnd.IntN(3), DataTopics: 1 + rnd.IntN(3),
-		Session: 3 * time.Second, LongSession: 4 * time.Second,
+		Session: 3 * time.Second, LongSession: 4 * time.Second, LagCheck: 2 * time.Second,
 		Depth: 1, Lag: 4 * time.Second, ProposeTimeout: 5 * time.Second, Think: 100 * time.Millisecond,
 		FaultMean: 1500 * time.Millisecond, SegmentBytes: 4096, FetchBytes: 1 << 20, Admins: 3, Disk: 3 * time.Millisecond,
 	}
@@ -108,6 +121,17 @@ func DefaultOptions(seed uint64) Options {
 		o.Deletes = time.Duration(2+rnd.IntN(10)) * time.Second
 	}
 	o.Outages, o.Durable = rnd.IntN(4) == 0, rnd.IntN(3) == 0
+	if seed >= firstProductionSeed && seed%4 == 0 {
+		return o.asInProduction()
+	}
+	return o
+}
+
+// asInProduction returns the options with the product's default timers and limits.
+func (o Options) asInProduction() Options {
+	o.Session, o.LongSession = controller.DefaultSessionTimeout, controller.LongSessionTimeout
+	o.Lag, o.LagCheck = replica.DefaultLagMax, replica.DefaultLagMax/replica.LagChecks
+	o.Depth, o.ProposeTimeout, o.BatchRecords = raftstore.EntriesInFlight, active.DefaultProposeTimeout, 0
 	return o
 }
 
@@ -149,6 +173,8 @@ type Sim struct {
 	quiet bool
 	// healed ends the faults.
 	healed bool
+	// interrupt is the reason code of the next decision that a failover cuts short, or empty.
+	interrupt string
 
 	step      int
 	violation *Violation
@@ -305,6 +331,9 @@ func (s *Sim) Run() *Violation {
 	}
 	if s.violation != nil {
 		return s.violation
+	}
+	if s.opt.Restore {
+		s.restore()
 	}
 	s.heal()
 	s.recover()

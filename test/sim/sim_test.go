@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -81,6 +82,16 @@ func TestSeedsHold(t *testing.T) {
 		if seed == 0 && s.stats.followerReads == 0 {
 			t.Error("no follower served a consumer")
 		}
+	}
+}
+
+func TestSeedsHoldWithTheTimersOfProduction(t *testing.T) {
+	t.Parallel()
+	for _, o := range []Options{DefaultOptions(firstProductionSeed), DefaultOptions(firstProductionSeed + 4).withTransactions()} {
+		if !reflect.DeepEqual(o, o.asInProduction()) {
+			t.Fatalf("seed %d has other timers: %+v", o.Seed, o)
+		}
+		runToEnd(t, New(o))
 	}
 }
 
@@ -198,9 +209,9 @@ func TestTopicModelRejectsWrongHistories(t *testing.T) {
 
 // hour returns a large cluster. Simulating it for an hour must take less than a minute of CPU time.
 func hour(seed uint64) Options {
-	o := DefaultOptions(seed)
-	o.Controllers, o.Brokers, o.DataTopics, o.Depth, o.BatchRecords, o.Admins, o.Disk = 5, 10, 8, 1, 0, 3, 3*time.Millisecond
-	o.Session, o.Lag, o.Think, o.Duration = 9*time.Second, 30*time.Second, time.Second, time.Hour
+	o := DefaultOptions(seed).asInProduction()
+	o.Controllers, o.Brokers, o.DataTopics, o.Admins, o.Disk = 5, 10, 8, 3, 3*time.Millisecond
+	o.Think, o.Duration = time.Second, time.Hour
 	o.FaultMean, o.SegmentBytes, o.Moves, o.Configs, o.Unclean = 20*time.Second, 1<<20, 20*time.Second, 30*time.Second, false
 	return o
 }
