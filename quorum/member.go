@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -54,6 +55,8 @@ type member struct {
 	observers *rpc.Observers
 	server    *grpc.Server
 
+	// caughtUp is set by keepsUp.
+	caughtUp atomic.Bool
 	// frozen wakes followLeadership when the image freezes.
 	frozen signal
 	// featuresChanged wakes storeLevel.

@@ -12,6 +12,18 @@ import (
 // leaderSilenceMax is how many heartbeat timeouts a follower stays ready without leader contact.
 const leaderSilenceMax = 4
 
+// applyLagMax is how many committed entries a node that has caught up may still have to apply. Every entry is committed a
+// moment before it is applied, so with 0 a busy node would fail /readyz at random. It is one batch of hashicorp/raft.
+const applyLagMax = appendEntriesMax
+
+// keepsUp reports whether the node has applied all committed entries once, and has not fallen behind.
+func (m *member) keepsUp(s *Status) bool {
+	if s.CommitIndex > 0 && s.AppliedIndex >= s.CommitIndex {
+		m.caughtUp.Store(true)
+	}
+	return m.caughtUp.Load() && s.AppliedIndex+applyLagMax >= s.CommitIndex
+}
+
 // notReady returns why /readyz fails, or "".
 func (m *member) notReady(s *Status) string {
 	switch {
@@ -25,7 +37,7 @@ func (m *member) notReady(s *Status) string {
 		return "quorum: no leader" + m.peers.problemsText()
 	case s.LeaderContactAge < 0 || s.LeaderContactAge > leaderSilenceMax*m.local.cfg.timeout():
 		return fmt.Sprintf("quorum: no contact with the leader for %s", s.LeaderContactAge.Round(time.Millisecond))
-	case s.CommitIndex == 0 || s.AppliedIndex < s.CommitIndex:
+	case !m.keepsUp(s):
 		return fmt.Sprintf("quorum: catching up, applied index %d of %d", s.AppliedIndex, s.CommitIndex)
 	case s.Image == nil || s.Image.ClaimOffset() < 0:
 		return "quorum: waiting for the first active controller"
