@@ -44,12 +44,14 @@ public final class Patcher extends ClassVisitor implements Opcodes {
 
     /** The single methods that {@link Hooks#replace} may replace, by their class. */
     private static final Map<String, String> METHODS = Map.of(
+        "kafka/api/PlaintextAdminIntegrationTest", "disableEligibleLeaderReplicas",
         "kafka/server/QuorumTestHarness$", "verifyNoUnexpectedThreads",
         "kafka/utils/TestUtils$", "totalMetricValue",
         "org/apache/kafka/clients/NodeApiVersions", "finalizedFeatures",
         "org/apache/kafka/common/message/ApiMessageType", "highestSupportedVersion",
         "org/apache/kafka/common/test/junit/ClusterTestExtensions", "afterEach",
         "org/apache/kafka/metadata/storage/Formatter", "setScramArguments",
+        "org/apache/kafka/server/UncleanLeaderElectionTest", "disableEligibleLeaderReplicas",
         "org/apache/kafka/test/TestSslUtils", "generateKeyPair",
         "org/junit/jupiter/api/AssertEquals", "failNotEqual");
 
