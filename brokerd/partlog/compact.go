@@ -86,7 +86,7 @@ func (l *Log) Dirtiness(p CleanPolicy) (Dirtiness, error) {
 		}
 		d.DirtyBytes += s.size.Load()
 		if d.OldestMs == noTimestamp {
-			if d.OldestMs, err = s.firstTimestamp(); err != nil {
+			if d.OldestMs, err = v.firstTimestamp(i); err != nil {
 				return d, l.cleanError(err)
 			}
 		}
@@ -94,10 +94,10 @@ func (l *Log) Dirtiness(p CleanPolicy) (Dirtiness, error) {
 	return d, nil
 }
 
-// firstTimestamp returns the timestamp of the first batch that has one.
-func (s *segment) firstTimestamp() (int64, error) {
-	first := noTimestamp
-	err := s.visit(0, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
+// firstTimestamp returns the timestamp of the first batch of sealed segment i that has one.
+func (v *view) firstTimestamp(i int) (int64, error) {
+	s, first := v.segments[i], noTimestamp
+	err := v.visitVerified(s.base, v.segments[i+1].base, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
 		first = h.MaxTimestamp
 		return first == noTimestamp, nil
 	})
