@@ -90,6 +90,7 @@ func (a *inventoryTracker) noteOne(id fsm.PartitionID, waits bool) {
 
 // saveLate saves the current state of a log, unless a state is already saved.
 func (a *inventoryTracker) saveLate(p *Partition) {
+	r := p.inventory()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if _, ok := a.late[p.id]; ok {
@@ -98,7 +99,7 @@ func (a *inventoryTracker) saveLate(p *Partition) {
 	if a.late == nil {
 		a.late = map[fsm.PartitionID]*controllerv1.ReplicaInventory{}
 	}
-	a.late[p.id] = p.inventory()
+	a.late[p.id] = r
 }
 
 // savedLate returns the saved state of a log, or nil. If wanted is false, it deletes the state first.
@@ -223,7 +224,7 @@ func (m *Manager) withoutLeader(id fsm.PartitionID) bool {
 }
 
 // comparesLogs reports whether the partition may need an unclean election. Partitions that wait after a restore do not
-// count: they can be millions, and their election does not use the earlier leader epochs.
+// count: they can be millions, and their election needs the earlier leader epochs of few logs.
 func (m *Manager) comparesLogs(p *Partition) bool {
 	if !p.leaderless() {
 		return false
@@ -260,11 +261,21 @@ func (p *Partition) inventory() *controllerv1.ReplicaInventory {
 		return unreadableInventory(p.id)
 	}
 	greatest, _ := p.log.LatestEpoch()
-	return &controllerv1.ReplicaInventory{
+	r := &controllerv1.ReplicaInventory{
 		TopicId: p.id.Topic.Bytes(), PartitionId: p.id.Partition, LastLeaderEpoch: p.log.LastRecordEpoch(), GreatestLeaderEpoch: greatest,
 		LogStartOffset: p.log.StartOffset(), LogEndOffset: p.log.EndOffset(), Clean: !p.log.Recovered().Unclean, Complete: p.log.Complete(),
 		Damaged: p.damaged() != nil || p.log.Cut(),
 	}
+	p.mu.Lock()
+	high := p.highWatermark()
+	p.mu.Unlock()
+	if high > r.GetLogStartOffset() {
+		r.HighWatermark, r.HighWatermarkEpoch = high, p.log.EpochAt(high-1)
+	}
+	if high < r.GetLogEndOffset() { // the other logs may have diverged from these records
+		p.addEarlierEpochs(r)
+	}
+	return r
 }
 
 // reportedEpochsMax bounds the earlier leader epochs that are reported for one log (I20). An election needs only those
@@ -274,6 +285,12 @@ const reportedEpochsMax = 16
 // electionInventory is like inventory, and adds the earlier leader epochs that unclean recovery compares.
 func (p *Partition) electionInventory() *controllerv1.ReplicaInventory {
 	r := p.inventory()
+	p.addEarlierEpochs(r)
+	return r
+}
+
+func (p *Partition) addEarlierEpochs(r *controllerv1.ReplicaInventory) {
+	r.EarlierEpochs = nil
 	for epoch := r.GetLastLeaderEpoch(); epoch > 0 && len(r.GetEarlierEpochs()) < reportedEpochsMax; {
 		var end int64
 		if epoch, end = p.log.EndOffsetForEpoch(epoch - 1); end <= r.GetLogStartOffset() {
@@ -281,7 +298,6 @@ func (p *Partition) electionInventory() *controllerv1.ReplicaInventory {
 		}
 		r.EarlierEpochs = append(r.EarlierEpochs, &controllerv1.LeaderEpochEnd{LeaderEpoch: epoch, EndOffset: end})
 	}
-	return r
 }
 
 // strayInventory describes a stray, or returns nil if it was just purged. If its log is unreadable, the result has the

@@ -151,6 +151,8 @@ type replicaLog struct {
 	// higher one (I9).
 	greatestEpoch int32
 	start, end    int64
+	// committed is the end of the records below the replica's high watermark, or zero.
+	committed logEnd
 	// earlierEpochs holds the ends of the newest leader epochs before lastLeaderEpoch. It may be incomplete.
 	earlierEpochs []*controllerv1.LeaderEpochEnd
 	// unreadable is true if the log could not be opened. It may be the longest, so it must not count as empty.
@@ -214,6 +216,7 @@ func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 		return replicaLog{}, fmt.Errorf("invalid log of %s-%d: start offset %d, end offset %d, leader epoch %d", topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
 	}
 	h.greatestEpoch, h.complete, h.damaged = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch()), p.GetComplete(), p.GetDamaged()
+	h.committed = logEnd{min(p.GetHighWatermarkEpoch(), h.lastLeaderEpoch), min(p.GetHighWatermark(), h.end)}
 	h.earlierEpochs = slices.Clone(p.GetEarlierEpochs()[:min(len(p.GetEarlierEpochs()), maxReportEpochs)])
 	return h, nil
 }

@@ -36,11 +36,13 @@ type ballot struct {
 	// missing lists the replicas with unknown logs, in replica order. A stray counts as missing until its broker has
 	// reopened it. unreadable is the subset that could not be opened.
 	missing, unreadable []int32
-	// winner is the longest log on an active broker, or nil. A tie goes to the first replica, because logs with the
-	// same last epoch and end offset are identical.
+	// winner is the longest log on an active broker, or nil. A tie goes to the first undamaged replica, because logs
+	// with the same last epoch and end offset are identical.
 	winner *reportedReplica
 	// epoch is the highest leader epoch in the metadata or in any reported log.
 	epoch int32
+	// committed is the newest high watermark in the reports.
+	committed logEnd
 }
 
 // reportedReplica is one replica's entry in an election.
@@ -72,9 +74,13 @@ func (e *Env) newBallot(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *ba
 		}
 		b.reports = append(b.reports, reportedReplica{broker: broker, present: present, active: up(broker), held: h})
 		b.epoch = max(b.epoch, h.greatestEpoch)
+		if h.committed.compare(b.committed) > 0 {
+			b.committed = h.committed
+		}
 	}
 	for i := range b.reports {
-		if r := &b.reports[i]; r.active && (b.winner == nil || r.held.compare(&b.winner.held) > 0) {
+		r := &b.reports[i]
+		if r.active && (b.winner == nil || cmp.Or(b.compare(r, b.winner), index(b.winner.held.damaged)-index(r.held.damaged)) > 0) {
 			b.winner = r
 		}
 	}
@@ -85,7 +91,7 @@ func (e *Env) newBallot(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *ba
 // this package means this order. The epoch comes first, because a deposed leader can have many records that were never
 // committed.
 func (h *replicaLog) compare(o *replicaLog) int {
-	return cmp.Or(cmp.Compare(h.lastLeaderEpoch, o.lastLeaderEpoch), cmp.Compare(h.end, o.end))
+	return logEnd{h.lastLeaderEpoch, h.end}.compare(logEnd{o.lastLeaderEpoch, o.end})
 }
 
 // complete reports whether the election loses nothing: every replica has reported, and none is ahead of the winner.
@@ -100,7 +106,7 @@ func (b *ballot) electable() bool { return b.winner != nil && b.epoch < math.Max
 func (b *ballot) ahead() []reportedReplica {
 	var list []reportedReplica
 	for _, r := range b.reports {
-		if b.winner != nil && r.held.compare(&b.winner.held) > 0 {
+		if b.winner != nil && b.compare(&r, b.winner) > 0 {
 			list = append(list, r)
 		}
 	}

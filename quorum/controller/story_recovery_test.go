@@ -64,7 +64,7 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 	}
 	for _, word := range words[2:] {
 		key, value, _ := strings.Cut(word, "=")
-		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after", "complete", "damaged"}, key) {
+		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after", "complete", "damaged", "high"}, key) {
 			p.Stray = &controllerv1.StrayReplica{}
 		}
 		switch key {
@@ -79,6 +79,9 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 		case "after":
 			epoch, end, _ := strings.Cut(value, "/")
 			p.EarlierEpochs = append(p.EarlierEpochs, &controllerv1.LeaderEpochEnd{LeaderEpoch: toID(w.t, epoch), EndOffset: int64(toInt(w.t, end))})
+		case "high":
+			epoch, end, _ := strings.Cut(value, "/")
+			p.HighWatermarkEpoch, p.HighWatermark = toID(w.t, epoch), int64(toInt(w.t, end))
 		case "moved":
 			p.MovedTo = toIDs(w.t, strings.Split(value, ","))
 		case "name":

@@ -190,9 +190,13 @@ type ReplicaInventory struct {
 	// complete means that the replica has confirmed records only once they were on disk, and has lost none of them.
 	Complete bool `protobuf:"varint,12,opt,name=complete,proto3" json:"complete,omitempty"`
 	// damaged means that some records of the log cannot be read.
-	Damaged       bool `protobuf:"varint,13,opt,name=damaged,proto3" json:"damaged,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Damaged bool `protobuf:"varint,13,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// high_watermark is the last one that the replica knows, or 0 if the log has no record below it.
+	HighWatermark int64 `protobuf:"varint,14,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	// high_watermark_epoch is the leader epoch of the record before high_watermark.
+	HighWatermarkEpoch int32 `protobuf:"varint,15,opt,name=high_watermark_epoch,json=highWatermarkEpoch,proto3" json:"high_watermark_epoch,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ReplicaInventory) Reset() {
@@ -314,6 +318,20 @@ func (x *ReplicaInventory) GetDamaged() bool {
 		return x.Damaged
 	}
 	return false
+}
+
+func (x *ReplicaInventory) GetHighWatermark() int64 {
+	if x != nil {
+		return x.HighWatermark
+	}
+	return 0
+}
+
+func (x *ReplicaInventory) GetHighWatermarkEpoch() int32 {
+	if x != nil {
+		return x.HighWatermarkEpoch
+	}
+	return 0
 }
 
 // LeaderEpochEnd is the end of a leader epoch in one log.
@@ -1864,7 +1882,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	" \x01(\x03H\x01R\x16intactSinceBrokerEpoch\x88\x01\x01\x12.\n" +
 	"\x13min_insync_replicas\x18\v \x01(\x05R\x11minInsyncReplicasB\a\n" +
 	"\x05_rackB\x1c\n" +
-	"\x1a_intact_since_broker_epoch\"\x80\x04\n" +
+	"\x1a_intact_since_broker_epoch\"\xd9\x04\n" +
 	"\x10ReplicaInventory\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
@@ -1881,7 +1899,9 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	" \x01(\x05R\x13greatestLeaderEpoch\x12D\n" +
 	"\x0eearlier_epochs\x18\v \x03(\v2\x1d.controller.v1.LeaderEpochEndR\rearlierEpochs\x12\x1a\n" +
 	"\bcomplete\x18\f \x01(\bR\bcomplete\x12\x18\n" +
-	"\adamaged\x18\r \x01(\bR\adamaged\"R\n" +
+	"\adamaged\x18\r \x01(\bR\adamaged\x12%\n" +
+	"\x0ehigh_watermark\x18\x0e \x01(\x03R\rhighWatermark\x120\n" +
+	"\x14high_watermark_epoch\x18\x0f \x01(\x05R\x12highWatermarkEpoch\"R\n" +
 	"\x0eLeaderEpochEnd\x12!\n" +
 	"\fleader_epoch\x18\x01 \x01(\x05R\vleaderEpoch\x12\x1d\n" +
 	"\n" +
