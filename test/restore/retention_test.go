@@ -18,9 +18,9 @@ import (
 const day = 24 * time.Hour
 
 // write produces n records of one key and age.
-func write(t *testing.T, c *harness.Cluster, topic string, n int, age time.Duration) {
+func write(t *testing.T, c *harness.Cluster, topic string, n int, age time.Duration, opts ...kgo.Opt) {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(100*time.Millisecond))
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(100*time.Millisecond))...)
 	if err != nil {
 		t.Fatal(err)
 	}
