@@ -6,8 +6,10 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
+	"github.com/skiffmq/skiff/quorum/controller"
 )
 
 // stepped checks a Core after a step (I3, I20, I21).
@@ -208,4 +210,23 @@ func (c *checker) heardOf(b *broker, d *fsm.Delta) {
 	if where := b.fromDeltas.differs(b.img); where != "" {
 		c.s.fail(5, "%s at metadata offset %d: the state built from deltas differs from the image: %s", b.name, b.img.AppliedOffset(), where)
 	}
+}
+
+// alterPartitions decides ISR proposals, and checks that no accepted one has an old epoch (I19). Such a proposal loses a
+// record in too few runs.
+func (s *Sim) alterPartitions(img *fsm.Image, env *controller.Env, req *controllerv1.AlterPartitionsRequest) controller.Decision[*controllerv1.AlterPartitionsResponse] {
+	d := s.plant.alterPartitions(img, env, req)
+	restarted := func(m *controllerv1.ISRMember) bool {
+		b, ok := img.Broker(m.GetBrokerId())
+		return !ok || m.GetBrokerEpoch() != -1 && m.GetBrokerEpoch() != b.Epoch
+	}
+	for i, result := range d.Reply.GetPartitions() {
+		item := req.GetPartitions()[i]
+		id := fsm.PartitionID{Topic: fsm.UUID(item.GetTopicId()), Partition: item.GetPartitionId()}
+		p, _ := img.Partition(id)
+		if result.GetError() == nil && (item.GetPartitionEpoch() != p.PartitionEpoch || slices.ContainsFunc(item.GetNewIsr(), restarted)) {
+			s.fail(19, "%s accepted a proposal of broker %d with an old partition epoch or broker epoch", s.check.name(id), req.GetBrokerId())
+		}
+	}
+	return d
 }

@@ -252,7 +252,7 @@ func (b *broker) propose() {
 		return
 	}
 	b.asking = true
-	ask(b, b.s.plant.alterPartitions, req, "AlterPartitions", func(resp *controllerv1.AlterPartitionsResponse, err error) {
+	ask(b, b.s.alterPartitions, req, "AlterPartitions", func(resp *controllerv1.AlterPartitionsResponse, err error) {
 		b.asking = false
 		if err != nil || len(resp.GetPartitions()) != len(ids) {
 			b.retryProposals()
