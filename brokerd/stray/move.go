@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -81,7 +82,10 @@ func (s *Store) MoveBack(id fsm.PartitionID) (bool, error) {
 		return false, err
 	}
 	for _, name := range slices.Backward(names) {
-		err := s.renameAndSync(s.path(name.String()), s.PartitionDir(id))
+		err := s.renameMark(name, replacedName, partlog.DamagedName)
+		if err == nil {
+			err = s.renameAndSync(s.path(name.String()), s.PartitionDir(id))
+		}
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // purged concurrently
 		}

@@ -110,7 +110,22 @@ func (s *Store) isHeld(p Policy, n Name) (bool, error) {
 	if waits, err := p.AwaitsCopy(n.ID); waits || err != nil {
 		return true, err
 	}
-	return false, s.do.remove(filepath.Join(s.path(n.String()), partlog.DamagedName))
+	if err := s.renameMark(n, partlog.DamagedName, replacedName); !disk.IsFull(err) {
+		return false, err
+	}
+	return false, nil
+}
+
+// replacedName is the name of a stray's damage mark after the repair. The log is still damaged if it is moved back.
+const replacedName = partlog.DamagedName + ".replaced"
+
+// renameMark durably renames a file of a stray, if it exists.
+func (s *Store) renameMark(n Name, from, to string) error {
+	dir := s.path(n.String())
+	if _, err := os.Stat(filepath.Join(dir, from)); isNotExist(err) {
+		return nil
+	}
+	return s.renameAndSync(filepath.Join(dir, from), filepath.Join(dir, to))
 }
 
 // due returns the reason to purge a stray, or "" to keep it.
