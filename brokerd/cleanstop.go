@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -65,6 +66,11 @@ func (b *Broker) checkLastStop() (err error) {
 		return err
 	}
 	b.previousEpoch, err = b.directories.consumeCleanStops()
+	// Without a checkpoint, a missing log looks like a new one. The stop then counts as a crash, so that logs are compared.
+	unchecked := func(d *directory) bool { return !d.fresh && !replica.HasCheckpoint(d.path) }
+	if b.previousEpoch >= 0 && b.intactSince != unknownEpoch && slices.ContainsFunc(b.directories.online(), unchecked) {
+		b.previousEpoch = -1
+	}
 	return err
 }
 

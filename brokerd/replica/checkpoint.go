@@ -95,6 +95,15 @@ func (m *Manager) forgetCheckpointed() {
 	m.checkpointed = kept
 }
 
+// HasCheckpoint reports whether a log directory has a valid checkpoint of its high watermarks.
+func HasCheckpoint(dir string) bool {
+	data, err := os.ReadFile(filepath.Join(dir, highWatermarksFile))
+	if err == nil {
+		_, err = decodeHighWatermarks(data)
+	}
+	return err == nil
+}
+
 // readHighWatermarks reads the checkpoint. It returns an empty map if the file does not exist.
 func readHighWatermarks(dir string) (map[fsm.PartitionID]int64, error) {
 	highs := map[fsm.PartitionID]int64{}

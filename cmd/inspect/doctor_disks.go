@@ -72,6 +72,8 @@ func (b *probedBroker) damageFix(img *fsm.Image, topic string, n int32) string {
 	switch {
 	case len(p.Replicas) == 1:
 		return "A damaged log cannot be copied again, because this is the only replica: " + way
+	case !img.Confirmed():
+		return "A damaged log is copied again only after the restored metadata is confirmed; run `skiff quorum confirm --dry-run`"
 	case p.Leader == b.ID:
 		return "A damaged log cannot be copied again now, because no undamaged in-sync replica has taken the lead; start any stopped replica. If none has a good copy, " + way
 	}

@@ -33,8 +33,8 @@ func (e *Env) describeLeaderless(img *fsm.Image, topic *fsm.Topic) []*controller
 		for _, r := range l.reported {
 			item.Logs = append(item.Logs, r.held.toProto(r.broker, true))
 		}
-		if left, ok := e.eligibleIn(img, l); ok {
-			item.ElectionInMs, item.HasCompleteLog = proto.Int64(left.Milliseconds()), true
+		if next, ok := e.nextEligible(img, l); ok {
+			item.ElectionInMs, item.HasCompleteLog = proto.Int64(next.wait.Milliseconds()), true
 		} else if left, ok := e.recoveryIn(img, l); ok {
 			item.ElectionInMs, item.HasCompleteLog = proto.Int64(left.Milliseconds()), l.winnerHasAllRecords()
 		}

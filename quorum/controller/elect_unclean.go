@@ -279,7 +279,7 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 			continue
 		}
 		waits[id] = l.wait
-		if _, ok := env.eligibleIn(img, l); ok {
+		if next, ok := env.nextEligible(img, l); ok && (next.wait > 0 || slices.Contains(p.ELR, next.winner)) {
 			eligible = append(eligible, id)
 			continue
 		}
@@ -308,6 +308,9 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 
 // chooseLongestLog sets the winner in c, and returns the reason for the election. It returns nil if none is allowed now.
 func (e *Env) chooseLongestLog(img *fsm.Image, l *liveLogs, c *change) *metadatav1.Reason {
+	if next, ok := e.nextEligible(img, l); ok {
+		return l.electExtension(c, next.winner)
+	}
 	c.election, c.longestLog = electUnclean, l.recoveryWinner()
 	if e.automatic(img, l.id.Topic) == electUnclean && !l.onlyAddedByBalancer(img) {
 		c.longestLog = l.winner()

@@ -53,6 +53,8 @@ type Liveness struct {
 	// applied holds the metadata offset in each broker's last heartbeat, also after its session has ended. appliedBefore
 	// holds that value from before the broker's last restart. See [Liveness.fencedAfter].
 	applied, appliedBefore map[int32]int64
+	// crashed holds the brokers that have recently restarted after a crash, with the time of their first unfencing or zero.
+	crashed map[int32]time.Time
 	// takeovers and refused record conflicts over broker ids; see registration_conflicts.go.
 	takeovers map[int32]takeover
 	refused   map[int32]refusedRegistration
@@ -78,16 +80,13 @@ type contact struct {
 	// offered is when the broker last gave up a leadership that it could not serve. It gets none back for offerPause.
 	offered    time.Time
 	offerPause time.Duration
-	// crashed is true if the broker's previous process did not stop cleanly. firstUnfenced is zero while this one starts.
-	crashed       bool
-	firstUnfenced time.Time
 }
 
 // NewLiveness returns a Liveness without sessions.
 func NewLiveness(sessionTimeout, longTimeout time.Duration) *Liveness {
 	return &Liveness{
 		sessionTimeout: sessionTimeout, longTimeout: max(sessionTimeout, longTimeout),
-		brokers: map[int32]contact{}, fencings: map[int32]int64{},
+		brokers: map[int32]contact{}, fencings: map[int32]int64{}, crashed: map[int32]time.Time{},
 		applied: map[int32]int64{}, appliedBefore: map[int32]int64{},
 		takeovers: map[int32]takeover{}, refused: map[int32]refusedRegistration{},
 	}
@@ -99,7 +98,7 @@ func (l *Liveness) SessionTimeout() time.Duration { return l.sessionTimeout }
 // Clone returns a copy that can be read while the original is written.
 func (l *Liveness) Clone() *Liveness {
 	c := *l
-	c.brokers, c.fencings = maps.Clone(l.brokers), maps.Clone(l.fencings)
+	c.brokers, c.fencings, c.crashed = maps.Clone(l.brokers), maps.Clone(l.fencings), maps.Clone(l.crashed)
 	c.applied, c.appliedBefore = maps.Clone(l.applied), maps.Clone(l.appliedBefore)
 	c.takeovers, c.refused = maps.Clone(l.takeovers), maps.Clone(l.refused)
 	return &c
@@ -117,6 +116,8 @@ func (l *Liveness) Touch(id int32, brokerEpoch, metadataOffset int64, now time.T
 		return
 	case !ok || brokerEpoch > c.brokerEpoch:
 		c = contact{brokerEpoch: brokerEpoch, metadataOffset: unknownOffset, shutdownOffset: unknownOffset}
+	case now.Sub(cmp.Or(l.crashed[id], now)) > crashMemory:
+		delete(l.crashed, id)
 	}
 	c.last, c.granted, c.closed = now, false, false
 	c.metadataOffset = max(c.metadataOffset, metadataOffset)
@@ -247,6 +248,7 @@ func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
 	l.since, l.longestReported = now, 0
 	clear(l.brokers)
 	clear(l.fencings)
+	clear(l.crashed)
 	clear(l.applied)
 	clear(l.appliedBefore)
 	clear(l.takeovers)

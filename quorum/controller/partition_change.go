@@ -255,7 +255,7 @@ func (c *change) electCleanly(elr []int32, mayLead func(int32) bool) (int32, ele
 		case !slices.Contains(c.replicas, id) || !mayLead(id):
 		case slices.Contains(c.isr, id):
 			return id, fromISR
-		case len(c.isr) == 0 && slices.Contains(elr, id) && c.comparisonWait(id, elr) == 0:
+		case len(c.isr) == 0 && slices.Contains(elr, id) && c.compareAfterCrash(id, elr) == comparison{winner: id}:
 			return id, fromELR
 		}
 	}

@@ -78,9 +78,7 @@ func (l *Liveness) noteRegistration(was *fsm.Broker, req *controllerv1.RegisterR
 	delete(l.refused, req.GetBrokerId())
 	if incarnation := fsm.UUID(req.GetIncarnationId()); was != nil && was.IncarnationID != incarnation {
 		l.takeovers[was.ID] = takeover{replaced: was.IncarnationID, contested: l.takeovers[was.ID].replaced == incarnation}
-		if req.GetPreviousBrokerEpoch() != was.Epoch && onlyProcessDied(was, req) {
-			l.noteCrash(was.ID)
-		}
+		l.noteRestart(was.ID, req.GetPreviousBrokerEpoch() != was.Epoch && onlyProcessDied(was, req))
 		if offset, ok := l.applied[was.ID]; ok {
 			l.appliedBefore[was.ID] = offset
 		}
