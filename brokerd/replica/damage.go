@@ -41,6 +41,19 @@ func (p *Partition) forgetTruncatedDamage() error {
 	return p.log.ForgetDamage()
 }
 
+// checkLogStart returns ErrStorage if this leader may have lost its first segments, and another replica may soon take over
+// with them. A client that saw the log start offset would skip those records. mu must be held.
+func (p *Partition) checkLogStart() error {
+	d := p.damaged()
+	if d == nil || d.Offset == 0 || d.Offset != p.log.StartOffset() || len(p.leader.replicas) == 1 {
+		return nil
+	}
+	if v := p.view(); v.now.Sub(p.leader.since) >= v.lag {
+		return nil
+	}
+	return fmt.Errorf("%s may have lost the records before offset %d; retry: %w", p.name(), d.Offset, ErrStorage)
+}
+
 // readFailed takes the directory offline, unless the cause is a closed log, a corrupt batch or a lack of file
 // descriptors. It returns err as an ErrStorage.
 func (p *Partition) readFailed(offset int64, err error) error {

@@ -56,6 +56,9 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	if err := p.checkLeader(q.CurrentLeaderEpoch); err != nil {
 		return 0, err
 	}
+	if err := p.checkLogStart(); err != nil && q.Timestamp != TimestampLatest {
+		return 0, err
+	}
 	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.tookOver {
 		return 0, fmt.Errorf("%s: high watermark %d is below offset %d, at which this leader took over: %w", p.name(), p.leader.high, p.leader.tookOver, ErrOffsetNotAvailable)
 	}

@@ -93,6 +93,9 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	if err := check(f.CurrentLeaderEpoch); err != nil {
 		return nil, 0, err
 	}
+	if err := p.checkLogStart(); err != nil && f.Offset < p.log.StartOffset() {
+		return nil, 0, err
+	}
 	end := p.log.EndOffset()
 	p.describe(res)
 	if f.LastFetchedEpoch != noEpoch {

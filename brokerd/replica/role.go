@@ -82,6 +82,8 @@ type committed struct {
 type leader struct {
 	self        int32
 	leaderEpoch int32
+	// since is when this leader epoch began.
+	since time.Time
 	// epochStart is the log end offset at which this leader epoch began.
 	epochStart int64
 	// tookOver is the offset that high must reach before clients may see it; see Partition.takeOverOffset.
@@ -112,6 +114,7 @@ type leader struct {
 // members get the full lag time to do so before they can be removed.
 func newLeader(self, leaderEpoch int32, c committed, end, high int64, now time.Time) *leader {
 	l := &leader{self: self, leaderEpoch: leaderEpoch, epochStart: end, tookOver: end, end: end, counted: math.MaxInt64, high: high, followers: map[int32]*progress{}}
+	l.since = now
 	l.commit(c, now)
 	return l
 }
