@@ -13,8 +13,9 @@ var bothEpochs = []string{"controller_epoch", "controller_epoch of the claim"}
 // guard tests the guard through the controller's step function, with up to four entries in flight.
 var guard = Suite{
 	Name: "guard", Package: "./quorum/active",
-	Edits: []Edit{leaveOutEquation},
+	Edits: append([]Edit{leaveOutEquation}, activeEdits...),
 	Mutants: []Mutant{
+		{Name: "a renewal behind another claim", Switches: []string{"a renewal ignores intervening entries"}, Test: "TestARenewalThatLandsBehindAnotherClaimIsANewClaim"},
 		{Name: "no check of the epoch", Switches: bothEpochs, Test: "TestLateProposalBeforeTheNewClaimIsDroppedByItsEpoch"},
 		{Name: "no check of the claim", Switches: []string{"claim_offset"}, Test: "TestClaimOffsetAloneFencesAnOlderClaimOfTheSameTerm"},
 		{Name: "no check of the first offset", Switches: []string{"first_metadata_offset"}, Test: "TestFirstOffsetAloneFencesWhatWasDecidedOnALostEntry"},

@@ -178,6 +178,6 @@ var activeEdits = []Edit{
 
 var simulatedActive = []string{
 	"another claim does not end ours", "a restored image does not end the claim", "a restored image reports pending entries as failed",
-	"entries of a lost claim are reported as failed", "a renewal ignores intervening entries", "a refusal needs no entry", "a refusal waits for the entry in flight",
+	"entries of a lost claim are reported as failed", "a refusal needs no entry", "a refusal waits for the entry in flight",
 	"a dropped entry is reported as applied", "one answer is enough for all in flight", "a goodbye behind a heartbeat is lost",
 }
