@@ -277,8 +277,8 @@ func TestUnusedKeysAreValidated(t *testing.T) {
 		_, err := LoadBroker(brokerFlags(flagged(key, value)))
 		refused(t, err, exit.CodeUsage, key, value)
 	}
-	in := brokerFlags(flagged("compression.type", "lz4"))
-	in.Env = []string{"KAFKA_COMPRESSION_TYPE=lz5"}
+	in := brokerFlags(flagged("log.preallocate", "true"))
+	in.Env = []string{"KAFKA_LOG_PREALLOCATE=yes"}
 	if _, err := LoadBroker(in); err != nil {
 		t.Errorf("a value that a flag overrides was rejected: %v", err)
 	}

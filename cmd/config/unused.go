@@ -22,8 +22,7 @@ var unusedKeys = []string{
 	"advertised.host.name", "advertised.port",
 	"alter.config.policy.class.name", "alter.log.dirs.replication.quota.window.num", "alter.log.dirs.replication.quota.window.size.seconds",
 	"auto.include.jmx.reporter", "background.threads", "broker.id.generation.enable",
-	"client.quota.callback.class", "compression.gzip.level", "compression.lz4.level", "compression.type", "compression.zstd.level",
-	"config.providers", "control.plane.listener.name",
+	"client.quota.callback.class", "config.providers", "control.plane.listener.name",
 	"controlled.shutdown.max.retries", "controlled.shutdown.retry.backoff.ms",
 	"controller.performance.always.log.threshold.ms", "controller.performance.sample.period.ms", "controller.quorum.append.linger.ms",
 	"controller.quorum.election.backoff.max.ms", "controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms",
@@ -93,7 +92,7 @@ func unusedEnv(name string) (key string, ok bool) {
 }
 
 // invalidUnused returns a message for each unused setting with a value that Kafka would reject, such as
-// compression.type=lz5. Only keys in the schema of package topicconfig can be checked.
+// log.preallocate=yes. Only keys in the schema of package topicconfig can be checked.
 func invalidUnused(settings []Setting) []string {
 	effective := make(map[string]Setting)
 	for _, s := range settings {

@@ -147,6 +147,9 @@ type Settings struct {
 	MaxMessageBytes int32
 	// MaxDecompressedBytes is the largest record that is accepted in a compressed batch. 0 means no limit.
 	MaxDecompressedBytes int
+	// Compression is compression.type, or empty if batches keep the producer's codec. CompressionLevel is the level of that codec.
+	Compression      string
+	CompressionLevel int
 	// LogAppendTime is set when records get the leader's time instead of keeping the producer's.
 	LogAppendTime bool
 	// TimestampAfterMax and TimestampBeforeMax limit how far a record's timestamp may be ahead of or behind the
@@ -213,6 +216,12 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 	s.Durable = s.FlushMessages == 1 || s.FlushInterval == 0
 	if n := number(MaxDecompressedMessageBytes); n < javaArrayMax {
 		s.MaxDecompressedBytes = int(n)
+	}
+	if codec, _ := Effective(img, static, topic, CompressionType); codec.Value != "producer" {
+		s.Compression = codec.Value
+		if level, ok := Effective(img, static, topic, "compression."+codec.Value+".level"); ok {
+			s.CompressionLevel = int(level.Number())
+		}
 	}
 	cleanup, _ := Effective(img, static, topic, CleanupPolicy)
 	for policy := range strings.SplitSeq(cleanup.Value, ",") {

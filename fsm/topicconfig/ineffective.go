@@ -4,34 +4,13 @@ import "math"
 
 // Values of Key.NoEffect.
 const (
-	storedAsSent = "record batches are stored as the producer compressed them"
-	ownIndexes   = "brokers choose the size of their index files"
-	notTiered    = "there is no tiered storage"
+	ownIndexes = "brokers choose the size of their index files"
+	notTiered  = "there is no tiered storage"
 )
 
 // ineffective lists the Kafka topic configs that have no effect in Skiff. They are still validated, stored and
 // described, because tools such as MirrorMaker copy all configs of a topic between clusters.
 var ineffective = []Key{
-	{
-		Name: "compression.gzip.level", ServerName: "compression.gzip.level", Type: TypeInt, Default: "-1",
-		Doc: "The compression level of gzip, from 1 to 9, or -1 for the default.", NoEffect: storedAsSent,
-		min: -1, max: 9,
-	},
-	{
-		Name: "compression.lz4.level", ServerName: "compression.lz4.level", Type: TypeInt, Default: "9",
-		Doc: "The compression level of lz4, from 1 to 17.", NoEffect: storedAsSent,
-		min: 1, max: 17,
-	},
-	{
-		Name: CompressionType, ServerName: "compression.type", Type: TypeString, Default: "producer",
-		Doc: "The codec of stored record batches, or producer to keep the producer's codec.", NoEffect: storedAsSent,
-		values: []string{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"},
-	},
-	{
-		Name: "compression.zstd.level", ServerName: "compression.zstd.level", Type: TypeInt, Default: "3",
-		Doc: "The compression level of zstd, from -131072 to 22.", NoEffect: storedAsSent,
-		min: -131072, max: 22,
-	},
 	{
 		Name: "errors.deadletterqueue.group.enable", Type: TypeBoolean, Default: "false",
 		Doc: "Whether share groups may write undeliverable records to this topic.", NoEffect: noShareGroups,

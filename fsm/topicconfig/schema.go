@@ -86,6 +86,26 @@ var effective = []Key{
 		values: []string{"compact", "delete"},
 	},
 	{
+		Name: "compression.gzip.level", ServerName: "compression.gzip.level", Type: TypeInt, Default: "-1",
+		Doc: "The level at which the leader compresses for compression.type=gzip, from 1 to 9, or -1 for the default.",
+		min: -1, max: 9,
+	},
+	{
+		Name: "compression.lz4.level", ServerName: "compression.lz4.level", Type: TypeInt, Default: "9",
+		Doc: "The level at which the leader compresses for compression.type=lz4, from 1 to 17. As in Kafka, 9 selects the fast compressor.",
+		min: 1, max: 17,
+	},
+	{
+		Name: CompressionType, ServerName: CompressionType, Type: TypeString, Default: "producer",
+		Doc:    "The codec of stored record batches, or producer to keep the producer's codec. The leader converts a batch that has another codec.",
+		values: []string{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"},
+	},
+	{
+		Name: "compression.zstd.level", ServerName: "compression.zstd.level", Type: TypeInt, Default: "3",
+		Doc: "The level at which the leader compresses for compression.type=zstd, from -131072 to 22. There are three steps: below 3, 3 to 5, and above 5.",
+		min: -131072, max: 22,
+	},
+	{
 		Name: DeleteRetentionMs, ServerName: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
 		Doc: "How long a compacted topic keeps the tombstone of a deleted key after its first compaction, in milliseconds.",
 		min: 0, max: math.MaxInt64,
@@ -122,7 +142,7 @@ var effective = []Key{
 	},
 	{
 		Name: MaxDecompressedMessageBytes, ServerName: MaxDecompressedMessageBytes, Type: TypeInt, Default: strconv.Itoa(javaArrayMax),
-		Doc: "The largest record that is accepted in a compressed batch, in bytes. Any value but the default makes the leader decompress every batch.",
+		Doc: "The largest record that is accepted in a compressed batch, in bytes.",
 		min: 1, max: javaArrayMax,
 	},
 	{

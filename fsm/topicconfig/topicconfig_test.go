@@ -192,13 +192,13 @@ func TestValidateSaysWhatIsAccepted(t *testing.T) {
 func TestSettingsAreTheValuesInForce(t *testing.T) {
 	img := image(t, map[string]string{
 		RetentionMs: "60000", UncleanLeaderElectionEnable: "TRUE", MessageTimestampType: "LogAppendTime",
-		CleanupPolicy: "delete, compact", MaxCompactionLagMs: "60000", MinCleanableDirtyRatio: " .25",
+		CleanupPolicy: "delete, compact", MaxCompactionLagMs: "60000", MinCleanableDirtyRatio: " .25", CompressionType: "zstd",
 	}, map[string]string{MinInSyncReplicas: "2"})
-	got := Of(img, Static{"log.segment.bytes": "2097152", "message.max.bytes": "17"}, "foo")
+	got := Of(img, Static{"log.segment.bytes": "2097152", "message.max.bytes": "17", "compression.zstd.level": "7"}, "foo")
 	want := Settings{
 		MaxMessageBytes: 17, LogAppendTime: true, MinInSyncReplicas: 2, RetentionBytes: -1, Retention: time.Minute,
 		SegmentBytes: 2097152, UncleanLeaderElection: true, SegmentAge: time.Minute, Compact: true, Delete: true,
-		DeleteRetention: 24 * time.Hour, DirtyRatioMin: .25, CompactionLagMax: time.Minute,
+		DeleteRetention: 24 * time.Hour, DirtyRatioMin: .25, CompactionLagMax: time.Minute, Compression: "zstd", CompressionLevel: 7,
 		TimestampAfterMax: time.Hour, TimestampBeforeMax: -1, FlushMessages: math.MaxInt64, FlushInterval: -1,
 	}
 	if got != want {

@@ -7,8 +7,8 @@ import (
 )
 
 func TestConfigsWithoutEffectAreMarked(t *testing.T) {
-	topic := inspect.Topic{Configs: map[string]string{"cleanup.policy": "compact", "compression.type": "lz4"}}
-	if got, want := configsText(topic), "cleanup.policy=compact compression.type=lz4 (no effect)"; got != want {
+	topic := inspect.Topic{Configs: map[string]string{"cleanup.policy": "compact", "preallocate": "true"}}
+	if got, want := configsText(topic), "cleanup.policy=compact preallocate=true (no effect)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
