@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/cmd/inspect/sample"
 	"github.com/skiffmq/skiff/fsm"
@@ -73,7 +74,7 @@ func (m measurement) notes() []string {
 
 // awaitAdvice gives doctor a moment if something is wrong, so that a new page already names the command to type.
 func (c *Console) awaitAdvice(r *request) {
-	if !r.Past && r.moment.Verdict().Level != past.LevelOK {
+	if !r.Past && r.moment.Verdict().Level != finding.LevelOK {
 		c.diagnosis(r)
 	}
 }
@@ -84,7 +85,7 @@ func verdictFrom(v past.Verdict) verdict {
 
 // currentVerdict does not call anything healthy while the console cannot follow the metadata.
 func (c *Console) currentVerdict(r *request, v past.Verdict) verdict {
-	if status := c.past.Status(); !r.Past && status.Cause != "" && v.Level == past.LevelOK {
+	if status := c.past.Status(); !r.Past && status.Cause != "" && v.Level == finding.LevelOK {
 		return verdict{toneWarn, "This page may be outdated.", human.Sentences(status.Cause), "skiff doctor"}
 	}
 	return verdictFrom(v)

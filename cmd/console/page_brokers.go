@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
-	"github.com/skiffmq/skiff/cmd/inspect/past"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 )
 
 type brokersData struct {
@@ -31,7 +31,7 @@ type brokerRow struct {
 	In, Out  rate
 }
 
-func (b brokerRow) isHealthy() bool { return b.Standing.Level == past.LevelOK && b.OutOfISR == 0 }
+func (b brokerRow) isHealthy() bool { return b.Standing.Level == finding.LevelOK && b.OutOfISR == 0 }
 
 func (c *Console) brokersPage(r *request) (*view, error) {
 	img := r.Image

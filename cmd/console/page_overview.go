@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -26,7 +27,7 @@ type overview struct {
 	// Doctor is the report of `skiff doctor`. It is nil in the past, and until the first examination has ended.
 	Doctor *inspect.Report `json:"doctor"`
 	// Findings are the problems of Doctor that Verdict does not show in full.
-	Findings   []*inspect.Problem `json:"-"`
+	Findings   []*inspect.Finding `json:"-"`
 	Partitions past.Counts        `json:"partitions"`
 	Quorum     quorumOutline      `json:"quorum"`
 	Brokers    brokersOutline     `json:"brokers"`
@@ -109,7 +110,7 @@ func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus)
 	if o.Verdict.Tone == toneOK {
 		o.Verdict.Tone = toneWarn
 	}
-	o.Verdict.Command = cmp.Or(inspect.CommandIn(first.Fix), o.Verdict.Command, "skiff doctor")
+	o.Verdict.Command = cmp.Or(first.Command.String(), o.Verdict.Command, "skiff doctor")
 }
 
 // nodeLine is a quorum node or a broker in a list.
@@ -222,7 +223,7 @@ func (c *Console) brokersOutlineOf(m *past.Moment) brokersOutline {
 
 func brokerState(s inspect.Standing, b past.BrokerSummary) nodeLine {
 	switch {
-	case s.Level != past.LevelOK:
+	case s.Level != finding.LevelOK:
 		return nodeLine{b.ID, s.Word, string(toneOf(s.Level))}
 	case s.Word != inspect.BrokerActive:
 		return nodeLine{b.ID, s.Word, "off"}

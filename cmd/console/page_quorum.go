@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
 
@@ -115,7 +116,7 @@ func (c *Console) setProgress(r *request, d *quorumData) {
 		rows = append(rows, row)
 	}
 	slices.SortStableFunc(rows, func(a, b sessionRow) int {
-		return falseFirst(a.Standing.Level == past.LevelOK && !a.Stale, b.Standing.Level == past.LevelOK && !b.Stale)
+		return falseFirst(a.Standing.Level == finding.LevelOK && !a.Stale, b.Standing.Level == finding.LevelOK && !b.Stale)
 	})
 	d.Brokers, d.Pager = paginate(r, rows, rowsMax)
 }

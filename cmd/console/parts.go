@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
 
@@ -21,8 +22,8 @@ const (
 	toneBad  tone = "bad"
 )
 
-func toneOf(level past.Level) tone {
-	return map[past.Level]tone{past.LevelOK: toneOK, past.LevelWarning: toneWarn, past.LevelFailure: toneBad}[level]
+func toneOf(level finding.Level) tone {
+	return map[finding.Level]tone{finding.LevelOK: toneOK, finding.LevelWarning: toneWarn, finding.LevelFailure: toneBad}[level]
 }
 
 // effect returns what a decision did. If the query has selected one partition, that says more than the sum of all.

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -113,17 +115,17 @@ func (c *Cluster) Balance(ctx context.Context) (Balance, error) {
 func (c *Cluster) examineBalance(ctx context.Context, r *Report) {
 	b, err := c.Balance(ctx)
 	if err != nil {
-		r.Notes = append(r.Notes, err.Error())
+		r.add(finding.Note(finding.Unchecked, advice.Step{}, "%v", err))
 	}
 	for _, problem := range b.Problems {
-		r.Problems = append(r.Problems, newProblem(ProblemReassignment,
-			"add or start brokers, or free disk space; `skiff balance status` has the details", "the balancer is stuck: %s", problem))
+		r.add(finding.New(finding.Reassignment,
+			next("add or start brokers, or free disk space; `skiff balance status` has the details"), "the balancer is stuck: %s", problem))
 	}
 	for _, d := range b.Departures {
-		r.Notes = append(r.Notes, d.String()+"; `skiff balance status` shows the moves")
+		r.add(finding.Note(finding.Maintenance, next("`skiff balance status` shows the moves"), "%s", d).Of(d.Broker))
 	}
 	if b.Mode == topicconfig.BalanceSuggest && b.Waiting == "" && len(b.Departures) == 0 && len(b.Plan.Moves) > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("the balancer suggests %s, first because %s; `skiff balance status` lists them, and `skiff balance apply` starts them",
-			b.Plan, b.Plan.Moves[0].Reason))
+		r.add(finding.Note(finding.Reassignment, next("`skiff balance status` lists them, and `skiff balance apply` starts them"),
+			"the balancer suggests %s, first because %s", b.Plan, b.Plan.Moves[0].Reason))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -56,12 +57,12 @@ func TestDoctorFollowsTheReplacementOfADeadBroker(t *testing.T) {
 		setForCluster(t, c, topicconfig.BalanceSettleMs, "1000")
 		setForCluster(t, c, topicconfig.BalanceDeadBrokerMs, "5000")
 		c.Crash(c.Broker(3))
-		checkDoctor(t, c, ProblemNodeDown, "broker 3 is fenced", "the balancer suggests 2 moves", "`skiff balance apply` starts them")
+		checkDoctor(t, c, finding.NodeDown, "broker 3 is fenced", "the balancer suggests 2 moves", "`skiff balance apply` starts them")
 		if text := examine(t, configOf(c.Quorum)).text(); strings.Contains(text, "skiff broker remove") {
 			t.Errorf("broker 3 still has replicas, but the report is %s", text)
 		}
 		setForCluster(t, c, topicconfig.BalanceMode, topicconfig.BalanceAuto)
-		checkDoctor(t, c, ProblemNodeDown, "broker 3 is fenced", "run `skiff broker remove 3` if it will not return", "0 are under-replicated")
+		checkDoctor(t, c, finding.NodeDown, "broker 3 is fenced", "run `skiff broker remove 3` if it will not return", "0 are under-replicated")
 	})
 }
 
@@ -85,6 +86,6 @@ func TestDoctorReportsARemovalThatIsStuck(t *testing.T) {
 		if b, err := cluster.Balance(t.Context()); err != nil || len(b.Departures) != 1 || b.Departures[0].Bytes>>10 != 200 {
 			t.Errorf("the balancer's state is %+v (%v), want 200 KiB on broker 3", b, err)
 		}
-		checkDoctor(t, c, ProblemNodeDown, "broker 2 is fenced", "the balancer is stuck", "broker 3 is being removed: 1 replica (100.1 KiB) left")
+		checkDoctor(t, c, finding.NodeDown, "broker 2 is fenced", "the balancer is stuck", "broker 3 is being removed: 1 replica (100.1 KiB) left")
 	})
 }

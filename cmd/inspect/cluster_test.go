@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -41,7 +42,10 @@ func examine(t *testing.T, cfg Config) *Report {
 
 // text returns what an operator sees of a report, each line in brackets. Only the first problem has its next step.
 func (r *Report) text() string {
-	lines := slices.Concat(r.State, r.Notes)
+	lines := slices.Clone(r.State)
+	for _, note := range r.Notes {
+		lines = append(lines, note.String())
+	}
 	for i, p := range r.Problems {
 		if lines = append(lines, p.Cause); i == 0 {
 			lines = append(lines, p.Fix)
@@ -51,7 +55,7 @@ func (r *Report) text() string {
 }
 
 // checkDoctor gives a cluster time to notice a fault. It checks the first problem, and further texts in the report.
-func checkDoctor(t *testing.T, c *brokerdtest.Cluster, kind ProblemKind, cause string, texts ...string) {
+func checkDoctor(t *testing.T, c *brokerdtest.Cluster, kind finding.Kind, cause string, texts ...string) {
 	t.Helper()
 	time.Sleep(15 * time.Second)
 	report := examine(t, configOf(c.Quorum))

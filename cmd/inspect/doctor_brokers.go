@@ -6,8 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -21,57 +23,57 @@ const awaitedFix = "partitions have no leader until it returns; if it is gone fo
 // brokers and links, their effects on partitions, and what does not affect clients yet.
 func (s *brokerSurvey) addTo(r *Report) {
 	causes, partitions := s.causes(), s.countPartitions()
-	var later []*Problem
+	var later []*Finding
 	active := 0
 	for _, b := range s.brokers {
 		if !blames(causes, b.ID) && !s.image.Removing(b.ID) { // examineBalance describes a removal
-			r.Notes = append(r.Notes, b.notes(s.now)...)
+			for _, note := range b.notes(s.now) {
+				r.add(note.Of(b.ID))
+			}
 		}
-		r.Notes = append(r.Notes, b.journalNotes()...)
-		later = append(later, b.nearlyFull(s.image), givenUpProblem(b.ID, b.health).of(b.ID), b.clockSkew())
-		if b.Active() && !b.silent && b.localFix == "" {
+		r.add(b.journalNotes()...)
+		later = append(later, b.nearlyFull(s.image), givenUpProblem(b.ID, b.health).Of(b.ID), b.clockSkew().Of(b.ID))
+		if b.Active() && !b.silent && b.localFix.Fix == "" {
 			active++
 		}
 	}
-	effects, notes := s.replication(partitions, causes)
-	ofTransactions, transactionNotes := s.transactions()
-	effects, notes = append(effects, ofTransactions...), append(notes, transactionNotes...)
+	effects := append(s.replication(partitions, causes), s.transactions()...)
 	effects, later = append(effects, s.missingInternalTopics()...), append(later, s.uncompactedInternalTopics()...)
-	// An empty result of Concat is nil, which would be null in JSON.
-	r.Problems = append(r.Problems, slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
-	r.Notes = append(r.Notes, slices.Concat(notes, s.uncleanNotes(), s.cappedMinISRNotes(), s.transactionsTopicNotes(), s.thinInternalTopicNotes())...)
+	r.add(slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
+	r.add(s.uncleanNote(), s.cappedMinISRNote())
+	r.add(append(s.transactionsTopicNotes(), s.thinInternalTopicNotes()...)...)
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader, %d are below min.insync.replicas, %d are under-replicated",
 		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions(), partitions.underMinISR.count, partitions.underReplicated))
 }
 
 // causes returns at most one fault of each broker, and those of the links between the other brokers.
-func (s *brokerSurvey) causes() []*Problem {
-	var list []*Problem
+func (s *brokerSurvey) causes() []*Finding {
+	var list []*Finding
 	for _, b := range s.brokers {
 		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b), b.problem(s.image), s.listenerProblem(b))
-		if p != nil && p.Kind == ProblemNodeDown && b.isAwaited(s.image) {
-			p.Fix += "; " + awaitedFix
+		if p != nil && p.Kind == finding.NodeDown && b.isAwaited(s.image) {
+			p.Step = next("%s; "+awaitedFix, p.Step)
 		}
-		if p != nil && p.Kind == ProblemNodeDown && explain.IsReplaced(s.image, b.Broker) {
-			p.Fix = fmt.Sprintf("it has no replicas, so run `skiff broker remove %d` if it will not return; otherwise %s", b.ID, p.Fix)
+		if p != nil && p.Kind == finding.NodeDown && explain.IsReplaced(s.image, b.Broker) {
+			p.Step = next("it has no replicas, so run `skiff broker remove %d` if it will not return; otherwise %s", b.ID, p.Step)
 		}
-		list = append(list, p.of(b.ID))
+		list = append(list, p.Of(b.ID))
 	}
 	list = byCause(list)
 	return byCause(append(list, s.links(list)...))
 }
 
 // blames reports whether one of the problems is about the broker.
-func blames(problems []*Problem, broker int32) bool {
-	return slices.ContainsFunc(problems, func(p *Problem) bool { return slices.Contains(p.Brokers, broker) })
+func blames(problems []*Finding, broker int32) bool {
+	return slices.ContainsFunc(problems, func(p *Finding) bool { return slices.Contains(p.Brokers, broker) })
 }
 
 // leaderless names one partition without a leader, or returns nil.
-func (s *brokerSurvey) leaderless() *Problem {
+func (s *brokerSurvey) leaderless() *Finding {
 	for id := range s.image.Leaderless() {
 		if topic, ok := s.image.Topic(id.Topic); ok {
 			name := fmt.Sprintf("%s-%d", topic.Name(), id.Partition)
-			return newProblem(ProblemNotReady, "run `skiff explain "+name+"`", "partition %s has no leader", name)
+			return finding.New(finding.NotReady, next("run `skiff explain %s`", name), "partition %s has no leader", name)
 		}
 	}
 	return nil
@@ -89,21 +91,21 @@ func (b *probedBroker) isAwaited(img *fsm.Image) bool {
 	return false
 }
 
-func (b *probedBroker) startFix() string {
-	fix := cmp.Or(b.localFix, "start it, and read its log if it exits")
+func (b *probedBroker) startFix() advice.Step {
+	fix := b.localFix.Or(next("start it, and read its log if it exits"))
 	if d := firstFull(b.health); d != nil {
-		return fmt.Sprintf("first free space in %s, because a full broker cannot copy records; then %s", d.GetPath(), fix)
+		return next("first free space in %s, because a full broker cannot copy records; then %s", d.GetPath(), fix)
 	}
 	return fix
 }
 
 // problem returns the most basic fault of the broker itself, or nil.
-func (b *probedBroker) problem(img *fsm.Image) *Problem {
+func (b *probedBroker) problem(img *fsm.Image) *Finding {
 	if p := b.certificateProblem(); p != nil || b.HeldFenced() {
 		return p
 	}
 	if b.Fenced && b.refusal != "" {
-		return newProblem(ProblemRefused, "correct that and start it again; "+explainHint(b.ID), "the controller refuses to register %s: %s", b.name(), b.refusal)
+		return finding.New(finding.Refused, next("correct that and start it again"), "the controller refuses to register %s: %s", b.name(), b.refusal)
 	}
 	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
 		return p
@@ -111,29 +113,25 @@ func (b *probedBroker) problem(img *fsm.Image) *Problem {
 	return cmp.Or(b.fullDirectory(img), b.offlineReplicas(img), b.metadataProblem(), b.recoveringDisk())
 }
 
-func explainHint(broker int32) string {
-	return fmt.Sprintf("`skiff explain broker %d` has the details", broker)
-}
-
 // livenessProblem explains why the active controller gets no heartbeats, or returns nil.
-func (b *probedBroker) livenessProblem() *Problem {
+func (b *probedBroker) livenessProblem() *Finding {
 	const reachFix = "read its log, and check that it can reach the quorum; if all quorum nodes have moved, restart it with their new addresses"
 	switch {
 	case b.health.GetExitError() != "":
-		return newProblem(ProblemNodeDown, "correct that, then "+b.startFix(), "%s has exited: %s", b.name(), b.health.GetExitError())
-	case (b.Fenced || b.silent) && b.localFix == "" && b.isCutFromController():
-		return newProblem(ProblemLink, reachFix, "%s runs, but cannot reach node %d, the active controller; %s", b.name(), b.controller, b.otherNodes())
+		return finding.New(finding.NodeDown, next("correct that, then %s", b.startFix()), "%s has exited: %s", b.name(), b.health.GetExitError())
+	case (b.Fenced || b.silent) && b.localFix.Fix == "" && b.isCutFromController():
+		return finding.New(finding.Link, next(reachFix), "%s runs, but cannot reach node %d, the active controller; %s", b.name(), b.controller, b.otherNodes())
 	case b.Fenced && b.dialError != nil:
-		return newProblem(ProblemNodeDown, b.startFix()+"; "+explainHint(b.ID), "%s is fenced and does not answer: %v", b.name(), b.dialError)
-	case b.localFix != "":
-		return newProblem(ProblemNodeDown, b.startFix(), "%s does not answer", b.name())
+		return finding.New(finding.NodeDown, b.startFix(), "%s is fenced and does not answer: %v", b.name(), b.dialError)
+	case b.localFix.Fix != "":
+		return finding.New(finding.NodeDown, b.startFix(), "%s does not answer", b.name())
 	case b.silent && b.dialError != nil:
-		return newProblem(ProblemNodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v", b.name(), heartbeatWait, b.dialError)
+		return finding.New(finding.NodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v", b.name(), heartbeatWait, b.dialError)
 	case b.silent:
-		return newProblem(ProblemNotReady, reachFix, "%s has sent no heartbeat to node %d, the active controller, although its port is open", b.name(), b.controller)
+		return finding.New(finding.NotReady, next(reachFix), "%s has sent no heartbeat to node %d, the active controller, although its port is open", b.name(), b.controller)
 	case b.Fenced:
-		return newProblem(ProblemNotReady, reachFix+"; "+explainHint(b.ID),
-			"%s is fenced although its port is open: it is starting, hung or cut off from node %d, the active controller", b.name(), b.controller)
+		return finding.New(finding.NotReady, next(reachFix),
+			"%s is fenced although its port is open; node %d, the active controller, has not unfenced it", b.name(), b.controller)
 	}
 	return nil
 }
@@ -151,18 +149,18 @@ func (b *probedBroker) otherNodes() string {
 }
 
 // metadataProblem finds a broker that sends heartbeats, but does not learn of new topics and leaders.
-func (b *probedBroker) metadataProblem() *Problem {
+func (b *probedBroker) metadataProblem() *Finding {
 	if cause := b.current().GetMetadataError(); cause != "" {
-		return newProblem(ProblemNotReady, "read its log; if its build is older than the cluster's level, upgrade it", "%s cannot use the metadata: %s", b.name(), cause)
+		return finding.New(finding.NotReady, next("read its log; if its build is older than the cluster's level, upgrade it"), "%s cannot use the metadata: %s", b.name(), cause)
 	}
 	if b.metadataLag > metadataLagMax {
-		return newProblem(ProblemNotReady, "check the disk of its metadata log, and read its log", "%s has had outdated metadata for %s", b.name(), human.Duration(b.metadataLag))
+		return finding.New(finding.NotReady, next("check the disk of its metadata log, and read its log"), "%s has had outdated metadata for %s", b.name(), human.Duration(b.metadataLag))
 	}
 	return nil
 }
 
 // clockSkew returns a problem if a running broker has a wrong clock. Retention and the checks of timestamps depend on it.
-func (b *probedBroker) clockSkew() *Problem {
+func (b *probedBroker) clockSkew() *Finding {
 	if b.Fenced || b.clockAhead.Abs() <= clockSkewMax {
 		return nil
 	}
@@ -170,29 +168,29 @@ func (b *probedBroker) clockSkew() *Problem {
 	if b.clockAhead < 0 {
 		direction = "behind"
 	}
-	return newProblem(ProblemClock, "synchronise the clocks, for example with NTP",
+	return finding.New(finding.Clock, next("synchronise the clocks, for example with NTP"),
 		"the clock of %s is %s %s the clock of the active controller", b.name(), b.clockAhead.Abs().Round(100*time.Millisecond), direction)
 }
 
 // notes describes a broker without a problem.
-func (b *probedBroker) notes(now time.Time) []string {
+func (b *probedBroker) notes(now time.Time) []*Finding {
 	if b.HeldFenced() || b.Drained() {
 		hold := "fenced"
 		if b.Drained() {
 			hold = "drained"
 		}
-		return []string{fmt.Sprintf("an operator has %s %s; `skiff broker resume %d` ends that", hold, b.name(), b.ID)}
+		return []*Finding{finding.Note(finding.Maintenance, next("`skiff broker resume %d` ends that", b.ID), "an operator has %s %s", hold, b.name())}
 	}
-	var notes []string
+	var notes []*Finding
 	if b.dialError != nil {
-		notes = append(notes, fmt.Sprintf("%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
+		notes = append(notes, finding.Note(finding.Address, advice.Step{}, "%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
 	}
 	if listener, expires := b.firstExpiry(); listener != "" {
-		notes = append(notes, expiryNote(b.name(), expires, now)...)
+		notes = append(notes, expiryNote(b.name(), expires, now))
 	}
 	for _, c := range b.current().GetCertificates() {
 		if c.GetReloadError() != "" {
-			return append(notes, fmt.Sprintf("%s cannot load its new certificate files, and would not start again: %s", b.name(), c.GetReloadError()))
+			return append(notes, reloadNote(b.name(), c.GetReloadError()))
 		}
 	}
 	return notes

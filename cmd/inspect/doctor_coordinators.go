@@ -1,9 +1,9 @@
 package inspect
 
 import (
-	"fmt"
 	"slices"
 
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
@@ -16,14 +16,14 @@ var internalTopics = []struct{ name, clients, content, replicasKey string }{
 
 // missingInternalTopics returns a problem for each internal topic that clients wait for. Most clients only report a
 // timeout.
-func (s *brokerSurvey) missingInternalTopics() (list []*Problem) {
+func (s *brokerSurvey) missingInternalTopics() (list []*Finding) {
 	for _, t := range internalTopics {
 		_, exists := s.image.TopicByName(t.name) // a report can be older than the topic
 		i := slices.IndexFunc(s.brokers, func(b *probedBroker) bool { return slices.Contains(b.current().GetMissingInternalTopics(), t.name) })
 		if !exists && i >= 0 {
 			b := s.brokers[i]
-			list = append(list, newProblem(ProblemCoordinator, "start more brokers, or lower "+t.replicasKey+" and restart the brokers",
-				"%s cannot start: %s cannot create %s, because its replication factor exceeds the number of usable brokers", t.clients, b.name(), t.name).of(b.ID))
+			list = append(list, finding.New(finding.Coordinator, next("start more brokers, or lower %s and restart the brokers", t.replicasKey),
+				"%s cannot start: %s cannot create %s, because its replication factor exceeds the number of usable brokers", t.clients, b.name(), t.name).Of(b.ID))
 		}
 	}
 	return list
@@ -31,13 +31,13 @@ func (s *brokerSurvey) missingInternalTopics() (list []*Problem) {
 
 // uncompactedInternalTopics finds the internal topics that an operator has created or altered with another cleanup
 // policy. Retention would delete records that are still current, and no cleanup would fill the disk.
-func (s *brokerSurvey) uncompactedInternalTopics() (list []*Problem) {
+func (s *brokerSurvey) uncompactedInternalTopics() (list []*Finding) {
 	for _, t := range internalTopics {
 		if _, exists := s.image.TopicByName(t.name); !exists {
 			continue
 		}
 		if settings := topicconfig.Of(s.image, nil, t.name); settings.Delete || !settings.Compact {
-			list = append(list, newProblem(ProblemCoordinator, "run `skiff topic alter "+t.name+" --config cleanup.policy=compact`",
+			list = append(list, finding.New(finding.Coordinator, next("run `skiff topic alter %s --config cleanup.policy=compact`", t.name),
 				"the cleanup.policy of %s is not compact, so it loses %s to retention, or grows without limit", t.name, t.content))
 		}
 	}
@@ -45,7 +45,7 @@ func (s *brokerSurvey) uncompactedInternalTopics() (list []*Problem) {
 }
 
 // thinInternalTopicNotes names the internal topics with too few replicas: the factor was set, or they cannot grow yet.
-func (s *brokerSurvey) thinInternalTopicNotes() (notes []string) {
+func (s *brokerSurvey) thinInternalTopicNotes() (notes []*Finding) {
 	const recommended = 3
 	wanted := min(s.image.NumBrokers(), recommended)
 	for _, t := range internalTopics {
@@ -57,12 +57,12 @@ func (s *brokerSurvey) thinInternalTopicNotes() (notes []string) {
 		for _, p := range topic.Partitions() {
 			factor = min(factor, len(p.Replicas))
 		}
-		next := fmt.Sprintf("run `skiff topic alter %s --config %s=%d`", t.name, topicconfig.TargetReplicas, recommended)
+		step := next("run `skiff topic alter %s --config %s=%d`", t.name, topicconfig.TargetReplicas, recommended)
 		if topicconfig.TargetReplicasOf(s.image, t.name) > 0 {
-			next = "the controller adds replicas once those brokers are active, accept replicas and have room"
+			step = next("the controller adds replicas once those brokers are active, accept replicas and have room")
 		}
 		if factor < wanted {
-			notes = append(notes, fmt.Sprintf("%s has replication factor %d, although the cluster has brokers for %d; %s", t.name, factor, wanted, next))
+			notes = append(notes, finding.Note(finding.Coordinator, step, "%s has replication factor %d, although the cluster has brokers for %d", t.name, factor, wanted))
 		}
 	}
 	return notes
@@ -70,17 +70,20 @@ func (s *brokerSurvey) thinInternalTopicNotes() (notes []string) {
 
 // transactionsTopicNotes names the configs with which __transaction_state can lose a decision. They are not problems,
 // because an operator may have chosen speed or availability.
-func (s *brokerSurvey) transactionsTopicNotes() (notes []string) {
+func (s *brokerSurvey) transactionsTopicNotes() (notes []*Finding) {
 	if _, exists := s.image.TopicByName(fsm.TransactionsTopic); !exists {
 		return nil
 	}
-	const note = "%[1]s lacks %[2]s, so %[3]s can tear a transaction; run `skiff topic alter %[1]s --config %[2]s`"
+	lacks := func(config, event string) *Finding {
+		return finding.Note(finding.Transaction, next("run `skiff topic alter %s --config %s`", fsm.TransactionsTopic, config),
+			"%s lacks %s, so %s can tear a transaction", fsm.TransactionsTopic, config, event)
+	}
 	settings := topicconfig.Of(s.image, nil, fsm.TransactionsTopic)
 	if !settings.Durable {
-		notes = append(notes, fmt.Sprintf(note, fsm.TransactionsTopic, "flush.messages=1", "a power failure"))
+		notes = append(notes, lacks("flush.messages=1", "a power failure"))
 	}
 	if settings.UncleanLeaderElection {
-		notes = append(notes, fmt.Sprintf(note, fsm.TransactionsTopic, "unclean.leader.election.enable=false", "an election"))
+		notes = append(notes, lacks("unclean.leader.election.enable=false", "an election"))
 	}
 	return notes
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -32,15 +33,15 @@ func TestDoctorNamesInternalTopicsThatLackBrokers(t *testing.T) {
 		if err := c.Terminate(c.Broker(2)); err != nil {
 			t.Fatal(err)
 		}
-		checkDoctor(t, c, ProblemNodeDown, "broker 2")
+		checkDoctor(t, c, finding.NodeDown, "broker 2")
 		if resp, err := (&kmsg.UnregisterBrokerRequest{BrokerID: 2}).RequestWith(t.Context(), c.Client().Broker(1)); err != nil || resp.ErrorCode != 0 {
 			t.Fatalf("unregister broker 2: %+v (%v)", resp, err)
 		}
 		checkDoctor(t, c, "", "") // no client has needed the topics
 		findCoordinator(t, c, 1)
-		checkDoctor(t, c, ProblemCoordinator, "transactional producers cannot start", "lower transaction.state.log.replication.factor")
+		checkDoctor(t, c, finding.Coordinator, "transactional producers cannot start", "lower transaction.state.log.replication.factor")
 		findCoordinator(t, c, 0)
-		checkDoctor(t, c, ProblemCoordinator, "consumer groups cannot start", "lower offsets.topic.replication.factor")
+		checkDoctor(t, c, finding.Coordinator, "consumer groups cannot start", "lower offsets.topic.replication.factor")
 
 		c.Start(c.Broker(2))
 		checkDoctor(t, c, "", "") // although no client has retried
@@ -64,7 +65,7 @@ func TestDoctorNamesUnsafeConfigsOfInternalTopics(t *testing.T) {
 		c.CreateTopic(fsm.OffsetsTopic, 1, 1, map[string]*string{"cleanup.policy": new("compact,delete")})
 		c.CreateTopic(fsm.TransactionsTopic, 1, 1, map[string]*string{"unclean.leader.election.enable": new("true")})
 		for _, topic := range []string{fsm.OffsetsTopic, fsm.TransactionsTopic} {
-			checkDoctor(t, c, ProblemCoordinator, topic+" is not compact", "skiff topic alter "+topic+" --config cleanup.policy=compact")
+			checkDoctor(t, c, finding.Coordinator, topic+" is not compact", "skiff topic alter "+topic+" --config cleanup.policy=compact")
 			set(topic, "cleanup.policy", "compact")
 		}
 		checkDoctor(t, c, "", "", "--config flush.messages=1", "--config unclean.leader.election.enable=false")

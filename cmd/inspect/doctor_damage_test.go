@@ -16,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 )
 
 // damagedCluster has three batches in orders-0, of which the second is damaged in all replicas. Its disks are low on space.
@@ -51,7 +52,7 @@ func TestDoctorNamesTheFileThatRecoveryHasCutFromTheOnlyReplica(t *testing.T) {
 		b := c.Broker(1)
 		c.Crash(b)
 		c.Start(b)
-		checkDoctor(t, c, ProblemGivenUp, "the recovery of orders-0 gave up offsets 1 to 2", "skiff log dump "+b.Dir, "@1-2.-1.given-up.tail")
+		checkDoctor(t, c, finding.GivenUp, "the recovery of orders-0 gave up offsets 1 to 2", "skiff log dump "+b.Dir, "@1-2.-1.given-up.tail")
 	})
 }
 
@@ -61,8 +62,8 @@ func TestDoctorNamesTheWayOutWithoutAGoodCopy(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := damagedCluster(t, replicas)
 			consumeAWhile(t, c)
-			checkDoctor(t, c, ProblemDisk, "skiff topic trim orders --partition 0 --before", "deletes ALL records")
-			if !slices.ContainsFunc(examine(t, configOf(c.Quorum)).Problems, func(p *Problem) bool { return strings.Contains(p.Fix, blocker) }) {
+			checkDoctor(t, c, finding.Disk, "skiff topic trim orders --partition 0 --before", "deletes ALL records")
+			if !slices.ContainsFunc(examine(t, configOf(c.Quorum)).Problems, func(p *Finding) bool { return strings.Contains(p.Fix, blocker) }) {
 				t.Errorf("no fix says %q", blocker)
 			}
 			topic, _ := c.Image().TopicByName("orders")

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -20,18 +22,18 @@ const unwritableRule = "After 10 s, a partition continues without this broker if
 
 // brokenDirectory returns a problem for a directory that has failed or hangs. It also uses the last report of a broker
 // that has stopped, because starting it again does not repair the disk.
-func (b *probedBroker) brokenDirectory() *Problem {
+func (b *probedBroker) brokenDirectory() *Finding {
 	when := ""
 	if b.current() == nil || b.health.GetExitError() != "" {
 		when = fmt.Sprintf("; that was its last report, %s ago", human.Duration(b.healthAge))
 	}
 	for _, d := range b.health.GetDirectories() {
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
-			return newProblem(ProblemDisk, "check the device and its mount; repair or replace it, then restart the broker",
+			return finding.New(finding.Disk, next("check the device and its mount; repair or replace it, then restart the broker"),
 				"log directory %s of %s has failed: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_HUNG {
-			return newProblem(ProblemDisk, "check the device; the broker continues without a restart when the disk responds. "+unwritableRule,
+			return finding.New(finding.Disk, next("check the device; the broker continues without a restart when the disk responds. %s", unwritableRule),
 				"log directory %s of %s hangs: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 	}
@@ -39,10 +41,10 @@ func (b *probedBroker) brokenDirectory() *Problem {
 }
 
 // offlineReplicas finds replicas that cannot serve. Until the broker's report arrives, only the metadata shows them.
-func (b *probedBroker) offlineReplicas(img *fsm.Image) *Problem {
+func (b *probedBroker) offlineReplicas(img *fsm.Image) *Finding {
 	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
 		topic, n := failed[0].GetTopic(), failed[0].GetPartitionId()
-		return newProblem(ProblemDisk, "correct that, and check the disk; its log names any further replicas. "+b.damageFix(img, topic, n),
+		return finding.New(finding.Disk, next("correct that, and check the disk; its log names any further replicas. %s", b.damageFix(img, topic, n)),
 			"%s cannot use its replica of %s-%d: %s", b.name(), topic, n, failed[0].GetError())
 	}
 	offline := 0
@@ -52,7 +54,7 @@ func (b *probedBroker) offlineReplicas(img *fsm.Image) *Problem {
 		}
 	}
 	if offline > 0 {
-		return newProblem(ProblemDisk, "its log names the directory; free space or replace the disk, then restart the broker",
+		return finding.New(finding.Disk, next("its log names the directory; free space or replace the disk, then restart the broker"),
 			"%s has %d replicas in a failed log directory", b.name(), offline)
 	}
 	return nil
@@ -81,7 +83,7 @@ func (b *probedBroker) damageFix(img *fsm.Image, topic string, n int32) string {
 		"are in sync; see `skiff explain %s-%d`. If all replicas are damaged, %s", topic, n, way)
 }
 
-func (b *probedBroker) fullDirectory(img *fsm.Image) *Problem {
+func (b *probedBroker) fullDirectory(img *fsm.Image) *Finding {
 	d := firstFull(b.current())
 	if d == nil {
 		return nil
@@ -93,7 +95,7 @@ func (b *probedBroker) fullDirectory(img *fsm.Image) *Problem {
 	case blocked > 0:
 		effect = human.Count(blocked, "partition") + " cannot take writes"
 	}
-	return newProblem(ProblemDisk, freeSpaceFix(img, d)+"; the broker continues without a restart. "+unwritableRule,
+	return finding.New(finding.Disk, next("%s; the broker continues without a restart. %s", freeSpaceFix(img, d), unwritableRule),
 		"log directory %s of %s is full, so %s: %s", d.GetPath(), b.name(), effect, diskUsage(d))
 }
 
@@ -114,12 +116,12 @@ func (b *probedBroker) inSyncIn(img *fsm.Image, d *quorumv1.DirectoryHealth) (or
 }
 
 // recoveringDisk returns a problem while a broker still reports a disk that was full or hung.
-func (b *probedBroker) recoveringDisk() *Problem {
+func (b *probedBroker) recoveringDisk() *Finding {
 	if len(b.UnwritableDirectories) == 0 {
 		return nil
 	}
-	return newProblem(ProblemDisk, "wait: its replicas rejoin when the disk has worked for 3 s, or for up to 5 minutes after repeated faults; "+
-		fmt.Sprintf("`skiff history broker %d` lists them", b.ID), "a log directory of %s was full or hung a short time ago", b.name())
+	return finding.New(finding.Disk, next("wait: its replicas rejoin when the disk has worked for 3 s, or for up to 5 minutes after repeated faults; "+
+		"`skiff history broker %d` lists them", b.ID), "a log directory of %s was full or hung a short time ago", b.name())
 }
 
 // firstFull returns a full directory of a report, or nil. h may be nil.
@@ -134,7 +136,7 @@ func firstFull(h *quorumv1.BrokerHealth) *quorumv1.DirectoryHealth {
 
 // nearlyFull returns a problem for a directory that will soon reach its reserve. It also uses the last report of a broker
 // that has stopped.
-func (b *probedBroker) nearlyFull(img *fsm.Image) *Problem {
+func (b *probedBroker) nearlyFull(img *fsm.Image) *Finding {
 	if firstFull(b.current()) != nil && !b.Fenced {
 		return nil
 	}
@@ -144,7 +146,7 @@ func (b *probedBroker) nearlyFull(img *fsm.Image) *Problem {
 			if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
 				state = "full"
 			}
-			return newProblem(ProblemDisk, freeSpaceFix(img, d), "log directory %s of %s is %s: %s", d.GetPath(), b.name(), state, diskUsage(d)).of(b.ID)
+			return finding.New(finding.Disk, freeSpaceFix(img, d), "log directory %s of %s is %s: %s", d.GetPath(), b.name(), state, diskUsage(d)).Of(b.ID)
 		}
 	}
 	return nil
@@ -152,15 +154,15 @@ func (b *probedBroker) nearlyFull(img *fsm.Image) *Problem {
 
 // journalNotes describes the journals that were damaged or cannot be used. If damage has lost acknowledged records in
 // all replicas, givenUpProblem reports that.
-func (b *probedBroker) journalNotes() (notes []string) {
+func (b *probedBroker) journalNotes() (notes []*Finding) {
 	for _, d := range b.current().GetDirectories() {
 		if damage := d.GetJournalDamage(); damage != "" {
-			notes = append(notes, fmt.Sprintf("when %s started, the journal in %s could not restore all records: %s. "+
-				"Its replicas copy missing records from other replicas, if those have them. Check the device", b.name(), d.GetPath(), damage))
+			notes = append(notes, finding.Note(finding.Disk, next("check the device; its replicas copy missing records from other replicas, if those have them"),
+				"when %s started, the journal in %s could not restore all records: %s", b.name(), d.GetPath(), damage).Of(b.ID))
 		}
 		if why := d.GetNoJournal(); why != "" {
-			notes = append(notes, fmt.Sprintf("%s has no journal in %s: %s. Durable topics are safe, but slower",
-				b.name(), d.GetPath(), why))
+			notes = append(notes, finding.Note(finding.Disk, advice.Step{}, "%s has no journal in %s: %s. Durable topics are safe, but slower",
+				b.name(), d.GetPath(), why).Of(b.ID))
 		}
 	}
 	return notes
@@ -184,7 +186,7 @@ func diskUsage(d *quorumv1.DirectoryHealth) string {
 
 // freeSpaceFix advises deleting records only if that can free enough. It never names an internal topic, because deleting
 // its records would lose committed offsets.
-func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) string {
+func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) advice.Step {
 	topic, largest := "", int64(0)
 	for _, t := range d.GetLargestTopics() {
 		if !strings.HasPrefix(t.GetTopic(), "__") {
@@ -193,11 +195,11 @@ func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) string {
 	}
 	switch {
 	case d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL && d.GetFreeBytes() > 2*d.GetReserveBytes():
-		return fmt.Sprintf("a write has failed although there is space; check the inodes (`df -i %s`) and the disk quota", d.GetPath())
+		return next("a write has failed although there is space; check the inodes (`df -i %s`) and the disk quota", d.GetPath())
 	case topic == "" || largest < d.GetReserveBytes()-d.GetFreeBytes():
-		return fmt.Sprintf("enlarge the disk, or find out with `du` what else fills the file system of %s; deleting the largest topics would not be enough", d.GetPath())
+		return next("enlarge the disk, or find out with `du` what else fills the file system of %s; deleting the largest topics would not be enough", d.GetPath())
 	case !topicconfig.Of(img, nil, topic).Delete:
-		return fmt.Sprintf("enlarge the disk, or delete a topic; retention.ms does not apply to %s, because its cleanup.policy lacks delete", topic)
+		return next("enlarge the disk, or delete a topic; retention.ms does not apply to %s, because its cleanup.policy lacks delete", topic)
 	}
-	return fmt.Sprintf("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`", topic)
+	return next("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`", topic)
 }

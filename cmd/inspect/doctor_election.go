@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -15,7 +16,7 @@ import (
 // records. It returns nil if no partition does.
 //
 // The cause includes the command that gives up, because the report prints the next step only for its first problem.
-func waitingPartition(ctx context.Context, c *client.Client, img *fsm.Image) *Problem {
+func waitingPartition(ctx context.Context, c *client.Client, img *fsm.Image) *Finding {
 	facts := explain.Facts{Image: img}
 	for id := range img.Leaderless() {
 		topic, _ := img.Topic(id.Topic)
@@ -39,9 +40,9 @@ func waitingPartition(ctx context.Context, c *client.Client, img *fsm.Image) *Pr
 		}
 		who := strings.Join(awaited, " and ")
 		if el.Complete {
-			return newProblem(ProblemNotReady, fmt.Sprintf("wait, or bring %s back", who), "partition %s has no leader and waits for %s; %s", name, who, el.Wait)
+			return finding.New(finding.NotReady, next("wait, or bring %s back", who), "partition %s has no leader and waits for %s; %s", name, who, el.Wait)
 		}
-		return newProblem(ProblemNotReady, fmt.Sprintf("bring %s back; `skiff explain %s` has the details", who, name),
+		return finding.New(finding.NotReady, next("bring %s back; `skiff explain %s` has the details", who, name),
 			"partition %s has no leader and waits for %s, which may have records that the other replicas lack; %s",
 			name, who, strings.Join(append(el.Logs, "to give up, "+el.GiveUp), "; "))
 	}

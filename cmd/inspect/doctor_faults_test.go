@@ -22,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/internal/pki/pkitest"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
@@ -74,13 +75,13 @@ func TestDoctorNamesACutLinkBeforeTheISRShrinks(t *testing.T) {
 		c := replicatedCluster(t, 1, nil)
 		checkDoctor(t, c, "", "", "0 are below min.insync.replicas, 0 are under-replicated")
 		c.Quorum.Net.Cut("b3", "b2")
-		checkDoctor(t, c, ProblemLink, "broker 3 at b3:9092", "broker 3 cannot", "broker 2 at b2:9092", "0 are under-replicated")
+		checkDoctor(t, c, finding.Link, "broker 3 at b3:9092", "broker 3 cannot", "broker 2 at b2:9092", "0 are under-replicated")
 		for n := range int32(3) { // a follower that lacks no record stays in the ISR
 			produce(t, c, "orders", n, nil)
 		}
 		time.Sleep(30 * time.Second)
 		const cause = "broker 3 cannot connect to broker 2 at b2:9092"
-		checkDoctor(t, c, ProblemLink, "cannot connect", cause, "2 are below min.insync.replicas, 2 are under-replicated", "refuse writes with acks=all")
+		checkDoctor(t, c, finding.Link, "cannot connect", cause, "2 are below min.insync.replicas, 2 are under-replicated", "refuse writes with acks=all")
 		checkExplain(t, c, cause, Question{Topic: fmt.Sprint("orders-", ledBy(t, c, 2))})
 		checkExplain(t, c, cause, Question{Broker: new(int32(2))})
 		c.Quorum.Net.Heal("b3", "b2")
@@ -107,7 +108,7 @@ func TestDoctorNamesALogThatCannotBeReadAndItsAdviceRepairsIt(t *testing.T) {
 			t.Fatalf("cannot damage one segment of %q", segments)
 		}
 		read()
-		checkDoctor(t, c, ProblemDisk, "damaged at offset 0", filepath.Base(filepath.Dir(segments[0])), "at least min.insync.replicas")
+		checkDoctor(t, c, finding.Disk, "damaged at offset 0", filepath.Base(filepath.Dir(segments[0])), "at least min.insync.replicas")
 
 		lower := []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}
 		if _, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(), lower, "orders"); err != nil {
@@ -135,7 +136,7 @@ func TestDoctorNamesAHostThatFollowersCannotResolve(t *testing.T) {
 		})
 		broken.Store(true)
 		c.Quorum.Net.Reset("b2")
-		checkDoctor(t, c, ProblemLink, "broker 1 cannot connect to broker 2 at b2:9092", "no such host", "fail too: 3")
+		checkDoctor(t, c, finding.Link, "broker 1 cannot connect to broker 2 at b2:9092", "no such host", "fail too: 3")
 		broken.Store(false)
 		checkDoctor(t, c, "", "")
 	})
@@ -147,7 +148,7 @@ func TestDoctorNamesTheLinkToTheController(t *testing.T) {
 		c := replicatedCluster(t, 3, nil)
 		active := c.Quorum.Active()
 		c.Quorum.Net.Cut("b2", active.Name)
-		checkDoctor(t, c, ProblemLink, fmt.Sprintf("broker 2 runs, but cannot reach node %d, the active controller; it reaches the quorum nodes", active.ID))
+		checkDoctor(t, c, finding.Link, fmt.Sprintf("broker 2 runs, but cannot reach node %d, the active controller; it reaches the quorum nodes", active.ID))
 		c.Quorum.Net.Heal("b2", active.Name)
 		checkDoctor(t, c, "", "")
 	})
@@ -159,14 +160,14 @@ func TestDoctorTellsAnUnreachableBrokerFromAnUnreachableNetwork(t *testing.T) {
 		c := replicatedCluster(t, 1, nil)
 		c.Quorum.Net.Cut("b2", "tool")
 		const cause = "broker 2 runs, but clients on this machine cannot reach its listener PLAINTEXT at b2:9092"
-		checkDoctor(t, c, ProblemAddress, cause)
+		checkDoctor(t, c, finding.Address, cause)
 		checkExplain(t, c, cause, Question{Topic: fmt.Sprint("orders-", ledBy(t, c, 2))})
 		c.Quorum.Net.Cut("b1", "tool")
 		c.Quorum.Net.Cut("b3", "tool")
 		checkDoctor(t, c, "", "", "this machine cannot reach it")
 		cfg := configOf(c.Quorum)
 		cfg.ClientAddresses = []string{"b1:9092"}
-		checkCause(t, examine(t, cfg).Problems, ProblemAddress, "broker 1 runs, but clients")
+		checkCause(t, examine(t, cfg).Problems, finding.Address, "broker 1 runs, but clients")
 	})
 }
 
@@ -224,7 +225,7 @@ func TestDoctorChecksTheCertificateOfEveryListener(t *testing.T) {
 		}
 		checkCause(t, examine(t, cfg).Problems, "", "")
 		setPublic(2, ca.Issue(pki.Broker(2, "other")))
-		checkCause(t, examine(t, cfg).Problems, ProblemCertificate, "the certificate of broker 2: listener PUBLIC at b2:9095")
+		checkCause(t, examine(t, cfg).Problems, finding.Certificate, "the certificate of broker 2: listener PUBLIC at b2:9095")
 		for id := range int32(3) { // a CA that only the clients trust is no fault
 			setPublic(id+1, foreign.Issue(pki.Broker(id+1, fmt.Sprint("b", id+1))))
 		}
@@ -232,7 +233,7 @@ func TestDoctorChecksTheCertificateOfEveryListener(t *testing.T) {
 		setPublic(3, foreign.Issue(pki.Broker(3, "b3"), func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) }))
 		checkDoctor(t, c, "", "", "the certificate of broker 3 is valid only until")
 		time.Sleep(time.Minute)
-		checkDoctor(t, c, ProblemCertificate, "the certificate of broker 3 on listener PUBLIC expired") // without credentials
+		checkDoctor(t, c, finding.Certificate, "the certificate of broker 3 on listener PUBLIC expired") // without credentials
 	})
 }
 
@@ -255,7 +256,7 @@ func TestAFollowerThatKeepsFailingIsInTheLogTheMetricsAndDoctor(t *testing.T) {
 		produce(t, c, "orders", 0, []byte("intact"))
 		repair := replaceInLogs(t, leader.Dir, "intact", "broken")
 		c.Start(follower)
-		checkDoctor(t, c, ProblemDisk, fmt.Sprintf("broker %d cannot use its replica of orders-0: damaged at offset 0", leader.ID))
+		checkDoctor(t, c, finding.Disk, fmt.Sprintf("broker %d cannot use its replica of orders-0: damaged at offset 0", leader.ID))
 		if n := follower.Status().Replicas.FetchFailing; n != 1 {
 			t.Errorf("the metric counts %d failing partitions", n)
 		}
@@ -311,7 +312,7 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 		c.Start(follower)
 		time.Sleep(5 * time.Second)
 		checkCause(t, examine(t, configOf(c.Quorum)).Problems, "", "")
-		checkDoctor(t, c, ProblemReplication, fmt.Sprintf("1 replicas of broker %d are not in their ISR, for example orders-0: its fetches succeed", follower.ID), "1 are under-replicated")
+		checkDoctor(t, c, finding.Replication, fmt.Sprintf("1 replicas of broker %d are not in their ISR, for example orders-0: its fetches succeed", follower.ID), "1 are under-replicated")
 
 		var move kadm.AlterPartitionAssignmentsReq
 		move.Assign("orders", 0, []int32{replicas[0], target})
@@ -326,7 +327,7 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 		if len(report.Problems) == 0 {
 			t.Fatal(report, c.Describe())
 		}
-		checkCause(t, report.Problems[len(report.Problems)-1:], ProblemReassignment, fmt.Sprintf("1 partition to broker %d makes no progress", target))
+		checkCause(t, report.Problems[len(report.Problems)-1:], finding.Reassignment, fmt.Sprintf("1 partition to broker %d makes no progress", target))
 	})
 }
 
@@ -345,7 +346,7 @@ func TestDoctorRemembersTheFailedDirectoryOfABrokerThatHasExited(t *testing.T) {
 		c.Quorum.Crash(old)
 		time.Sleep(5 * time.Second)
 		c.Quorum.Start(old)
-		checkDoctor(t, c, ProblemDisk, "log directory "+b.Dir+" of broker 2 has failed", "that was its last report")
+		checkDoctor(t, c, finding.Disk, "log directory "+b.Dir+" of broker 2 has failed", "that was its last report")
 		checkExplain(t, c, b.Dir, Question{Broker: new(int32(2))})
 	})
 }
@@ -358,7 +359,7 @@ func TestDoctorFindsAFailedBrokerBeforeItIsFenced(t *testing.T) {
 		c.Quorum.Net.Partition("tool", b.Name)
 		checkDoctor(t, c, "", "", "this machine cannot reach it")
 		c.Isolate(b)
-		checkCause(t, examine(t, configOf(c.Quorum)).Problems, ProblemNodeDown, "broker 1 has sent no heartbeat")
+		checkCause(t, examine(t, configOf(c.Quorum)).Problems, finding.NodeDown, "broker 1 has sent no heartbeat")
 	})
 }
 
@@ -377,7 +378,7 @@ func TestDoctorFindsARollback(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		n.Dir = backup
 		q.Start(n)
-		checkDoctor(t, c, ProblemRolledBack, "`skiff quorum recover --voters 101@c1:9093 --dry-run`", "waiting for a controller: 1]")
+		checkDoctor(t, c, finding.RolledBack, "`skiff quorum recover --voters 101@c1:9093 --dry-run`", "waiting for a controller: 1]")
 	})
 }
 

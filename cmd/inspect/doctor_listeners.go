@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/principal"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -14,7 +15,7 @@ import (
 )
 
 // certificateProblem returns a problem if this command rejects the certificate of the listener that it would use.
-func (b *probedBroker) certificateProblem() *Problem {
+func (b *probedBroker) certificateProblem() *Finding {
 	if len(b.probes) > 0 && !slices.ContainsFunc(b.probes, func(p listenerProbe) bool { return p.own }) {
 		return nil // the credentials are for no listener of this broker
 	}
@@ -38,23 +39,23 @@ func (b *probedBroker) firstExpiry() (listener string, expires time.Time) {
 }
 
 // expiredCertificate needs no connection. Open connections hide the expiry until a client or a follower reconnects.
-func (b *probedBroker) expiredCertificate(now time.Time) *Problem {
+func (b *probedBroker) expiredCertificate(now time.Time) *Finding {
 	listener, expires := b.firstExpiry()
 	if listener == "" || expires.After(now) {
 		return nil
 	}
-	return newProblem(ProblemCertificate, "check the clocks; then run `skiff pki renew` and install the new files for "+b.name(),
+	return finding.New(finding.Certificate, next("check the clocks; then run `skiff pki renew` and install the new files for %s", b.name()),
 		"the certificate of %s on listener %s expired at %s", b.name(), listener, expires.UTC().Format(time.RFC3339))
 }
 
 // unusableCertificate returns a problem if its certificate keeps a broker from the quorum, so that it cannot report the cause.
-func (s *brokerSurvey) unusableCertificate(b *probedBroker) *Problem {
-	if !b.Fenced && !b.silent && b.localFix == "" || b.HeldFenced() {
+func (s *brokerSurvey) unusableCertificate(b *probedBroker) *Finding {
+	if !b.Fenced && !b.silent && b.localFix.Fix == "" || b.HeldFenced() {
 		return nil
 	}
 	if name := s.deniedName(b); name != "" {
-		return newProblem(ProblemCertificate,
-			fmt.Sprintf("`skiff pki denied` shows why; give the broker a certificate that is not denied, or run `skiff pki allow %s`; if it is gone for good, run `skiff broker unregister %d`", name, b.ID),
+		return finding.New(finding.Certificate,
+			next("`skiff pki denied` shows why; give the broker a certificate that is not denied, or run `skiff pki allow %s`; if it is gone for good, run `skiff broker unregister %d`", name, b.ID),
 			"the certificate of %s is denied as %s", b.name(), name)
 	}
 	return cmp.Or(s.local.certificateExit(b.name(), b.ID), b.stoppedWithBadCertificate(s.now))
@@ -76,7 +77,7 @@ func (s *brokerSurvey) deniedName(b *probedBroker) string {
 }
 
 // stoppedWithBadCertificate returns a problem if the last report of a stopped broker shows that it cannot start again.
-func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Problem {
+func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Finding {
 	if client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED || b.health.GetExitError() != "" {
 		return nil
 	}
@@ -86,7 +87,7 @@ func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Problem {
 			trouble = "the certificate expired at " + expires.UTC().Format(time.RFC3339)
 		}
 		if trouble != "" {
-			return newProblem(ProblemCertificate, "install a valid certificate of the cluster's CA, then "+b.startFix(),
+			return finding.New(finding.Certificate, next("install a valid certificate of the cluster's CA, then %s", b.startFix()),
 				"%s is down, and cannot start with the certificate files that it last reported for listener %s: %s", b.name(), c.GetListener(), trouble)
 		}
 	}
@@ -97,7 +98,7 @@ func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Problem {
 //
 // A failed probe alone does not prove that, because administrators often cannot reach the clients' network or do not
 // trust its CA. It counts if the same listener works on other brokers, or if the command was given its address.
-func (s *brokerSurvey) listenerProblem(b *probedBroker) *Problem {
+func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 	if !b.Active() {
 		return nil
 	}
@@ -106,7 +107,7 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Problem {
 			continue
 		}
 		return cmp.Or(certificateProblem("this command", b.name(), client.DialFailureOf(p.err), fmt.Sprintf("listener %s at %s: %v", p.Name, p.Address(), p.err)),
-			newProblem(ProblemAddress, fmt.Sprintf("check DNS and the firewall for %s, and advertised.listeners of %s", p.Address(), b.name()),
+			finding.New(finding.Address, next("check DNS and the firewall for %s, and advertised.listeners of %s", p.Address(), b.name()),
 				"%s runs, but clients on this machine cannot reach its listener %s at %s: %v", b.name(), p.Name, p.Address(), p.err))
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -30,9 +31,9 @@ func (c *Cluster) examineWithoutController(ctx context.Context, status Quorum, r
 	if known == nil {
 		allEmpty := !slices.ContainsFunc(status.Nodes, func(n Node) bool { return n.silent() || n.State == preparedState })
 		if allEmpty && len(waiting) > 0 {
-			r.Problems = slices.DeleteFunc(r.Problems, func(p *Problem) bool { return p.Kind == ProblemNotReady }) // it advises an init
-			r.Problems = byCause(append(r.Problems, newProblem(ProblemNoMajority,
-				mountFix+"; otherwise keep the brokers running and follow "+recoveryPage,
+			r.Problems = slices.DeleteFunc(r.Problems, func(p *Finding) bool { return p.Kind == finding.NotReady }) // it advises an init
+			r.Problems = byCause(append(r.Problems, finding.New(finding.NoMajority,
+				next("%s; otherwise keep the brokers running and follow %s", mountFix, recoveryPage),
 				"the quorum nodes have lost their disks: they are empty, but brokers of an existing cluster connect to them")))
 		}
 		r.State = append(r.State, "the brokers' ports were not checked, because no node has returned their addresses")
@@ -49,19 +50,19 @@ func (c *Cluster) examineWithoutController(ctx context.Context, status Quorum, r
 			open++
 		}
 	}
-	r.Problems = append(r.Problems, brokers.causesWithoutController(waiting)...)
+	r.add(brokers.causesWithoutController(waiting)...)
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers accept connections; the list is from node %d and may be outdated", open, len(brokers.brokers), known.ID))
 }
 
 // causesWithoutController is like causes. No broker is fenced now, so one that neither responds nor reports is down.
-func (s *brokerSurvey) causesWithoutController(waiting []int32) []*Problem {
-	var list []*Problem
+func (s *brokerSurvey) causesWithoutController(waiting []int32) []*Finding {
+	var list []*Finding
 	for _, b := range s.brokers {
 		p := cmp.Or(b.expiredCertificate(s.now), b.certificateProblem(), b.brokenDirectory())
 		if p == nil && b.dialError != nil && !slices.Contains(waiting, b.ID) && b.current() == nil {
-			p = newProblem(ProblemNodeDown, b.startFix(), "%s does not answer: %v", b.name(), b.dialError)
+			p = finding.New(finding.NodeDown, b.startFix(), "%s does not answer: %v", b.name(), b.dialError)
 		}
-		list = append(list, cmp.Or(p, b.fullDirectory(s.image), s.listenerProblem(b)).of(b.ID))
+		list = append(list, cmp.Or(p, b.fullDirectory(s.image), s.listenerProblem(b)).Of(b.ID))
 	}
 	list = byCause(list)
 	return byCause(append(list, s.links(list)...))

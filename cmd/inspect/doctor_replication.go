@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -25,9 +27,9 @@ const (
 
 // links returns one problem for each leader that followers cannot fetch from. It omits the brokers that already have a
 // problem in known, because their fetches fail as a result.
-func (s *brokerSurvey) links(known []*Problem) (list []*Problem) {
-	known = slices.DeleteFunc(slices.Clone(known), func(p *Problem) bool { return p.Kind == ProblemAddress }) // followers may use another listener
-	byLeader := map[int32]*Problem{}
+func (s *brokerSurvey) links(known []*Finding) (list []*Finding) {
+	known = slices.DeleteFunc(slices.Clone(known), func(p *Finding) bool { return p.Kind == finding.Address }) // followers may use another listener
+	byLeader := map[int32]*Finding{}
 	for _, b := range s.brokers {
 		for _, f := range b.current().GetFetchFailures() {
 			if milliseconds(f.GetDurationMs()) < fetchFailureMax || blames(known, b.ID) || blames(known, f.GetLeaderId()) {
@@ -35,12 +37,12 @@ func (s *brokerSurvey) links(known []*Problem) (list []*Problem) {
 			}
 			p := b.fetchProblem(f)
 			switch first := byLeader[f.GetLeaderId()]; {
-			case p.Kind == ProblemDisk:
-				list, known = append(list, p.of(b.ID)), append(known, p)
+			case p.Kind == finding.Disk:
+				list, known = append(list, p.Of(b.ID)), append(known, p)
 			case first != nil && first.Kind == p.Kind:
 				first.Brokers = append(first.Brokers, b.ID)
 			default:
-				list, byLeader[f.GetLeaderId()] = append(list, p.of(b.ID, f.GetLeaderId())), p
+				list, byLeader[f.GetLeaderId()] = append(list, p.Of(b.ID, f.GetLeaderId())), p
 			}
 		}
 	}
@@ -53,28 +55,28 @@ func (s *brokerSurvey) links(known []*Problem) (list []*Problem) {
 }
 
 // fetchProblem describes why the broker cannot copy from one leader.
-func (b *probedBroker) fetchProblem(f *quorumv1.FetchFailure) *Problem {
+func (b *probedBroker) fetchProblem(f *quorumv1.FetchFailure) *Finding {
 	leader, age := fmt.Sprint("broker ", f.GetLeaderId()), human.Duration(milliseconds(f.GetDurationMs()))
 	detail := fmt.Sprintf("%s (for %s)", cmp.Or(f.GetError(), "timed out"), age)
-	fix := fmt.Sprintf("check DNS and the firewall from %s to %s, and the log of %s", b.name(), f.GetAddress(), leader)
+	fix := next("check DNS and the firewall from %s to %s, and the log of %s", b.name(), f.GetAddress(), leader)
 	if p := certificateProblem(b.name(), leader, f.GetFailure(), fmt.Sprintf("%s cannot connect to %s: %s", b.name(), f.GetAddress(), detail)); p != nil {
 		return p
 	}
 	switch f.GetStep() {
 	case quorumv1.FetchStep_FETCH_STEP_WRITE:
-		return newProblem(ProblemDisk, "check the disks of "+b.name(), "%s has waited %s to write the records that it fetched from %s", b.name(), age, leader)
+		return finding.New(finding.Disk, next("check the disks of %s", b.name()), "%s has waited %s to write the records that it fetched from %s", b.name(), age, leader)
 	case quorumv1.FetchStep_FETCH_STEP_PARTITION:
 		name := fmt.Sprintf("%s-%d", f.GetTopic(), f.GetPartitionId())
-		return newProblem(ProblemReplication, fmt.Sprintf("read the logs of %s and %s; `skiff explain %s` shows the effect", b.name(), leader, name),
+		return finding.New(finding.Replication, next("read the logs of %s and %s; `skiff explain %s` shows the effect", b.name(), leader, name),
 			"%s cannot copy %s from %s: %s; %d partitions fail", b.name(), name, leader, detail, f.GetPartitions())
 	case quorumv1.FetchStep_FETCH_STEP_REQUEST:
 		if f.GetError() == "" {
-			return newProblem(ProblemLink, fix, "%s has had no response from %s at %s for %s", b.name(), leader, f.GetAddress(), age)
+			return finding.New(finding.Link, fix, "%s has had no response from %s at %s for %s", b.name(), leader, f.GetAddress(), age)
 		}
-		return newProblem(ProblemLink, fix, "%s cannot fetch from %s at %s: %s", b.name(), leader, f.GetAddress(), detail)
+		return finding.New(finding.Link, fix, "%s cannot fetch from %s at %s: %s", b.name(), leader, f.GetAddress(), detail)
 	case quorumv1.FetchStep_FETCH_STEP_CONNECT, quorumv1.FetchStep_FETCH_STEP_UNSPECIFIED:
 	}
-	return newProblem(ProblemLink, fix, "%s cannot connect to %s at %s: %s", b.name(), leader, f.GetAddress(), detail)
+	return finding.New(finding.Link, fix, "%s cannot connect to %s at %s: %s", b.name(), leader, f.GetAddress(), detail)
 }
 
 // partitionTally counts partitions, and remembers the first.
@@ -143,56 +145,52 @@ func (c *partitionCounts) add(topic string, n int32, p fsm.Partition, minISR int
 }
 
 // replication returns the problems of partitions with an incomplete ISR. A replica that has only just left is a note.
-func (s *brokerSurvey) replication(c partitionCounts, causes []*Problem) (problems []*Problem, notes []string) {
+func (s *brokerSurvey) replication(c partitionCounts, causes []*Finding) (problems []*Finding) {
 	if set := c.underMinISR; set.count > 0 {
-		problems = append(problems, newProblem(ProblemReplication, "run `skiff explain "+set.example+"`",
+		problems = append(problems, finding.New(finding.Replication, next("run `skiff explain %s`", set.example),
 			"%d partitions are below min.insync.replicas and refuse writes with acks=all; for example, the ISR of %s lacks broker %d",
-			set.count, set.example, c.missing[0]).of(c.missing...))
+			set.count, set.example, c.missing[0]).Of(c.missing...))
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.outOfSync)) {
 		if blames(causes, id) {
 			continue
 		}
-		if p := s.outOfSync(id, c.outOfSync[id]); p != nil {
-			problems = append(problems, p.of(id))
-		} else {
-			notes = append(notes, fmt.Sprintf("%d replicas of broker %d are catching up", c.outOfSync[id].count, id))
-		}
+		problems = append(problems, s.outOfSync(id, c.outOfSync[id]).Of(id))
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.adding)) {
-		problems = append(problems, s.stalledMove(id, c).of(id))
+		problems = append(problems, s.stalledMove(id, c).Of(id))
 	}
-	return problems, notes
+	return problems
 }
 
 // outOfSync explains the replicas of a broker without a known fault. Without a report the duration is unknown, and that
 // counts as a problem.
-func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Problem {
+func (s *brokerSurvey) outOfSync(id int32, set partitionTally) *Finding {
 	cause := fmt.Sprintf("%d replicas of broker %d are not in their ISR, for example %s", set.count, id, set.example)
 	switch b := s.broker(id); {
 	case b == nil:
-		return newProblem(ProblemReplication, "start that broker, or move its replicas: `skiff reassign plan`", "%s: the broker is not registered", cause)
+		return finding.New(finding.Replication, next("start that broker, or move its replicas: `skiff reassign plan`"), "%s: the broker is not registered", cause)
 	case b.HeldFenced():
-		return newProblem(ProblemReplication, fmt.Sprintf("run `skiff broker resume %d`", id), "%s: an operator has fenced the broker", cause)
+		return finding.New(finding.Replication, next("run `skiff broker resume %d`", id), "%s: an operator has fenced the broker", cause)
 	case b.current() == nil:
-		return newProblem(ProblemReplication, "wait if it has just started; otherwise read its log", "%s, and the broker has sent no health report", cause)
+		return finding.New(finding.Replication, next("wait if it has just started; otherwise read its log"), "%s, and the broker has sent no health report", cause)
 	case milliseconds(b.health.GetOutOfSyncMs()) >= outOfSyncMax:
-		return newProblem(ProblemReplication, "wait if it is copying much data; otherwise check its load and the replication throttles; `skiff broker list` shows the progress",
+		return finding.New(finding.Replication, next("wait if it is copying much data; otherwise check its load and the replication throttles; `skiff broker list` shows the progress"),
 			"%s: its fetches succeed, but it has not caught up for %s", cause, human.Duration(milliseconds(b.health.GetOutOfSyncMs())))
 	}
-	return nil
+	return finding.Note(finding.Replication, advice.Step{}, "%d replicas of broker %d are catching up", set.count, id)
 }
 
 // stalledMove returns a problem if the reassignments to a broker make no progress.
-func (s *brokerSurvey) stalledMove(id int32, c partitionCounts) *Problem {
+func (s *brokerSurvey) stalledMove(id int32, c partitionCounts) *Finding {
 	set := c.adding[id]
 	cause := fmt.Sprintf("the reassignment of %s to broker %d makes no progress, for example %s", human.Count(set.count, "partition"), id, set.example)
 	cancel := "; or return to the old replicas: skiff reassign cancel " + set.example
 	switch b := s.broker(id); {
 	case b == nil || b.Fenced:
-		return newProblem(ProblemReassignment, fmt.Sprintf("see `skiff explain broker %d`", id)+cancel, "%s: that broker is not active", cause)
+		return finding.New(finding.Reassignment, next("see `skiff explain broker %d`%s", id, cancel), "%s: that broker is not active", cause)
 	case milliseconds(b.current().GetMoveStalledMs()) >= moveStallMax && !s.waitsForTurn(id, c.copies):
-		return newProblem(ProblemReassignment, "check that the replication throttles exceed the rate of the producers"+cancel,
+		return finding.New(finding.Reassignment, next("check that the replication throttles exceed the rate of the producers%s", cancel),
 			"%s: no new replica has come closer to its leader for %s", cause, human.Duration(milliseconds(b.health.GetMoveStalledMs())))
 	}
 	return nil
@@ -215,9 +213,9 @@ func (s *brokerSurvey) waitsForTurn(id int32, copies map[copyRoute]bool) bool {
 	return true
 }
 
-// cappedMinISRNotes names the partitions with fewer replicas than min.insync.replicas. The controller refuses such a
+// cappedMinISRNote names the partitions with fewer replicas than min.insync.replicas. The controller refuses such a
 // value for a topic, but the cluster's default or a reassignment can still cause it.
-func (s *brokerSurvey) cappedMinISRNotes() []string {
+func (s *brokerSurvey) cappedMinISRNote() *Finding {
 	var capped partitionTally
 	for topic := range s.image.Topics() {
 		if topicconfig.TargetReplicasOf(s.image, topic.Name()) > 0 {
@@ -233,6 +231,6 @@ func (s *brokerSurvey) cappedMinISRNotes() []string {
 	if capped.count == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d partitions have fewer replicas than min.insync.replicas, so acks=all stores fewer copies, for example %s; "+
-		"add replicas with `skiff reassign`, or lower min.insync.replicas of the topic", capped.count, capped.example)}
+	return finding.Note(finding.Replication, next("add replicas with `skiff reassign`, or lower min.insync.replicas of the topic"),
+		"%d partitions have fewer replicas than min.insync.replicas, so acks=all stores fewer copies, for example %s", capped.count, capped.example)
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -31,7 +32,7 @@ type brokerSurvey struct {
 	image   *fsm.Image
 	brokers []*probedBroker
 	// waiting is the result of waitingPartition.
-	waiting *Problem
+	waiting *Finding
 	// hanging and hangingError are the results of findHanging.
 	hanging      []OpenTransaction
 	hangingError error
@@ -69,7 +70,7 @@ type probedBroker struct {
 	// silent is true if doctor has waited for its next heartbeat in vain.
 	silent bool
 	// localFix is its entry in LocalFixes.nodes.
-	localFix string
+	localFix advice.Step
 }
 
 // current returns the health report if it describes the present, and nil otherwise.
@@ -202,7 +203,7 @@ func (s *brokerSurvey) addHealth(node int32, reports []*quorumv1.HealthReport) {
 func (s *brokerSurvey) findSilent(ctx context.Context, c *client.Client, controller string, deadline time.Time) error {
 	suspects := map[int32]*probedBroker{}
 	for _, b := range s.brokers {
-		if !b.Fenced && b.localFix == "" && (b.dialError != nil || b.heardMs < 0 || b.isCutFromController()) {
+		if !b.Fenced && b.localFix.Fix == "" && (b.dialError != nil || b.heardMs < 0 || b.isCutFromController()) {
 			suspects[b.ID] = b
 		}
 	}

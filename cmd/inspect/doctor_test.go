@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -44,30 +46,30 @@ func TestDoctorNamesTheCauseFirst(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change func()
-		kind   ProblemKind
+		kind   finding.Kind
 		text   string
 	}{
 		"healthy":                {func() {}, "", ""},
-		"one down":               {func() { s.silence(2) }, ProblemNodeDown, "node 103 does not answer (c3:9093): connection refused"},
-		"all down":               {func() { fail(context.DeadlineExceeded, 0, 1, 2) }, ProblemNodeDown, "no quorum node answers"},
-		"lost disk":              {func() { s.wipe(2) }, ProblemLostDisk, "`skiff quorum replace 103`"},
-		"lost disk and one down": {func() { s.wipe(2); s.silence(1) }, ProblemNoMajority, "start node 102"},
-		"two lost disks":         {func() { s.wipe(2); s.wipe(1); s.Nodes[0].DiskLow = true }, ProblemNoMajority, "skiff quorum recover"},
-		"empty elsewhere":        {func() { s.wipe(2); s.Nodes[2].Address = "new:1" }, ProblemLostDisk, "`skiff quorum replace 103@new:1`"},
-		"wrong cluster":          {func() { s.Nodes[2].Cluster = "Y" }, ProblemWrongCluster, "mount the volume of cluster X on node 103"},
-		"full disk":              {func() { s.Nodes[2].DiskLow = true }, ProblemDisk, "the disk of node 103 is nearly full"},
-		"stalled disk":           {func() { third().DiskStalled, s.Nodes[2].Ready = "disk: append", false }, ProblemDisk, "node 103 is waiting for its disk"},
-		"frozen by old build":    {func() { third().NewestLevel, s.Nodes[2].Frozen = 0, true }, ProblemVersion, "node 103 runs an older build"},
-		"frozen":                 {func() { s.Nodes[2].Frozen = true }, ProblemNotReady, "skiff log dump"},
-		"not registered":         {func() { third().NotRegistered = "no such host" }, ProblemAddress, "advertised.listeners"},
-		"fast clock":             {func() { third().TimeMs += 1100 }, ProblemClock, "node 103 differs most"},
-		"slow clock":             {func() { third().TimeMs -= 1100 }, ProblemClock, "node 103 differs most"},
+		"one down":               {func() { s.silence(2) }, finding.NodeDown, "node 103 does not answer (c3:9093): connection refused"},
+		"all down":               {func() { fail(context.DeadlineExceeded, 0, 1, 2) }, finding.NodeDown, "no quorum node answers"},
+		"lost disk":              {func() { s.wipe(2) }, finding.LostDisk, "`skiff quorum replace 103`"},
+		"lost disk and one down": {func() { s.wipe(2); s.silence(1) }, finding.NoMajority, "start node 102"},
+		"two lost disks":         {func() { s.wipe(2); s.wipe(1); s.Nodes[0].DiskLow = true }, finding.NoMajority, "skiff quorum recover"},
+		"empty elsewhere":        {func() { s.wipe(2); s.Nodes[2].Address = "new:1" }, finding.LostDisk, "`skiff quorum replace 103@new:1`"},
+		"wrong cluster":          {func() { s.Nodes[2].Cluster = "Y" }, finding.WrongCluster, "mount the volume of cluster X on node 103"},
+		"full disk":              {func() { s.Nodes[2].DiskLow = true }, finding.Disk, "the disk of node 103 is nearly full"},
+		"stalled disk":           {func() { third().DiskStalled, s.Nodes[2].Ready = "disk: append", false }, finding.Disk, "node 103 is waiting for its disk"},
+		"frozen by old build":    {func() { third().NewestLevel, s.Nodes[2].Frozen = 0, true }, finding.Version, "node 103 runs an older build"},
+		"frozen":                 {func() { s.Nodes[2].Frozen = true }, finding.NotReady, "skiff log dump"},
+		"not registered":         {func() { third().NotRegistered = "no such host" }, finding.Address, "advertised.listeners"},
+		"fast clock":             {func() { third().TimeMs += 1100 }, finding.Clock, "node 103 differs most"},
+		"slow clock":             {func() { third().TimeMs -= 1100 }, finding.Clock, "node 103 differs most"},
 		"slow response":          {func() { third().TimeMs += 5000; s.Nodes[2].result.received = time.UnixMilli(third().GetTimeMs()) }, "", ""},
-		"expired majority":       {func() { fail(expired, 1, 2) }, ProblemCertificate, "`skiff pki renew` and install the new files for node 102"},
-		"our own certificate":    {func() { fail(unknownCA, 0, 1, 2) }, ProblemCertificate, "give this command a certificate"},
-		"second quorum":          {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, ProblemTwoQuorums, "1/x and 2/y"},
-		"two controllers":        {func() { s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y" }, ProblemTwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
-		"rolled back":            {func() { third().RolledBack = "broker 1 is ahead" }, ProblemRolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
+		"expired majority":       {func() { fail(expired, 1, 2) }, finding.Certificate, "`skiff pki renew` and install the new files for node 102"},
+		"our own certificate":    {func() { fail(unknownCA, 0, 1, 2) }, finding.Certificate, "give this command a certificate"},
+		"second quorum":          {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, finding.TwoQuorums, "1/x and 2/y"},
+		"two controllers":        {func() { s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y" }, finding.TwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
+		"rolled back":            {func() { third().RolledBack = "broker 1 is ahead" }, finding.RolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s = examinedQuorum(3)
@@ -91,7 +93,7 @@ func TestDoctorAdvisesOnlyWhatIsPossible(t *testing.T) {
 			t.Errorf("combination %d: doctor has %d problems, and status has %+v", c, len(list), s.verdict())
 		}
 		for _, p := range list {
-			if s.ActiveID >= 0 && strings.Contains(p.Fix, "recover") || s.ActiveID < 0 && p.Kind == ProblemLostDisk {
+			if s.ActiveID >= 0 && strings.Contains(p.Fix, "recover") || s.ActiveID < 0 && p.Kind == finding.LostDisk {
 				t.Errorf("combination %d with controller %d: %+v", c, s.ActiveID, p)
 			}
 		}
@@ -118,7 +120,7 @@ func TestALatentProblemLeavesTheQuorumHealthy(t *testing.T) {
 }
 
 // examineNodes gives real nodes time to notice a fault, and returns the problems of the quorum.
-func examineNodes(t *testing.T, c *quorumtest.Cluster) []*Problem {
+func examineNodes(t *testing.T, c *quorumtest.Cluster) []*Finding {
 	t.Helper()
 	time.Sleep(25 * time.Second)
 	cluster := New(configOf(c))
@@ -142,7 +144,7 @@ func TestDoctorFindsAChangedAddress(t *testing.T) {
 		for _, n := range c.Nodes {
 			c.Start(n)
 		}
-		checkCause(t, examineNodes(t, c), ProblemAddress, "`skiff quorum set-address 101@c1:9094`")
+		checkCause(t, examineNodes(t, c), finding.Address, "`skiff quorum set-address 101@c1:9094`")
 	})
 }
 
@@ -155,12 +157,12 @@ func TestDoctorFindsADiskOfAnotherCluster(t *testing.T) {
 		c.Crash(n)
 		n.Dir = other.Nodes[0].Dir // as the only voter of that cluster, the node also becomes an active controller
 		c.Start(n)
-		checkCause(t, examineNodes(t, c), ProblemWrongCluster, "node 101 at c1:9093 belongs to cluster")
+		checkCause(t, examineNodes(t, c), finding.WrongCluster, "node 101 at c1:9093 belongs to cluster")
 	})
 }
 
 func TestNoCommandAdvisesToStartARunningNode(t *testing.T) {
-	check := func(s Quorum, kind ProblemKind, want string) {
+	check := func(s Quorum, kind finding.Kind, want string) {
 		t.Helper()
 		checkCause(t, s.problems(), kind, want)
 		if fix := s.verdict().Fix; !strings.Contains(fix, want) {
@@ -179,20 +181,20 @@ func TestNoCommandAdvisesToStartARunningNode(t *testing.T) {
 		for i := range s.Nodes {
 			s.silence(i)
 			s.Nodes[i].result.Err = err
-			check(s, ProblemCertificate, want)
+			check(s, finding.Certificate, want)
 		}
 	}
 	s := examinedQuorum(3)
 	s.wipe(2)
 	s.Nodes[2].ID = 104
-	check(s, ProblemAddress, "correct node.id")
+	check(s, finding.Address, "correct node.id")
 }
 
 func TestInterruptedRecoveryDoesNotLookLikeAnEmptyDisk(t *testing.T) {
 	s := examinedQuorum(3)
 	s.wipe(2)
 	s.Nodes[2].State, s.Nodes[2].Directory = preparedState, "disk2"
-	checkCause(t, s.problems(), ProblemNotReady, "skiff quorum recover")
+	checkCause(t, s.problems(), finding.NotReady, "skiff quorum recover")
 	if trouble := s.TroubleOf(s.Nodes[2]); strings.Contains(trouble, "empty") {
 		t.Errorf("TROUBLE is %q", trouble)
 	}
@@ -213,19 +215,19 @@ func TestDoctorFindsADiskFromABackup(t *testing.T) {
 		c.Crash(n)
 		n.Dir = backup
 		c.Start(n)
-		checkCause(t, examineNodes(t, c), ProblemLostDisk, "skiff quorum rejoin")
+		checkCause(t, examineNodes(t, c), finding.LostDisk, "skiff quorum rejoin")
 	})
 }
 
 func TestDoctorExplainsAFencedBroker(t *testing.T) {
 	fenced := &fsm.Broker{ID: 2, Fenced: true}
-	for kind, b := range map[ProblemKind]probedBroker{
-		ProblemNodeDown:    {Broker: fenced, dialError: errors.New("connection refused")},
-		ProblemNotReady:    {Broker: fenced},
-		ProblemRefused:     {Broker: fenced, dialError: errors.New("connection refused"), refusal: "its disk is empty"},
-		ProblemCertificate: {Broker: fenced, dialError: dialError(quorumv1.DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA)},
+	for kind, b := range map[finding.Kind]probedBroker{
+		finding.NodeDown:    {Broker: fenced, dialError: errors.New("connection refused")},
+		finding.NotReady:    {Broker: fenced},
+		finding.Refused:     {Broker: fenced, dialError: errors.New("connection refused"), refusal: "its disk is empty"},
+		finding.Certificate: {Broker: fenced, dialError: dialError(quorumv1.DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA)},
 	} {
-		checkCause(t, []*Problem{b.problem(nil)}, kind, "broker 2")
+		checkCause(t, []*Finding{b.problem(nil)}, kind, "broker 2")
 	}
 }
 
@@ -234,13 +236,13 @@ func TestDoctorRemembersTheCertificateOfAStoppedBroker(t *testing.T) {
 	for _, c := range []struct {
 		last      *quorumv1.ListenerCertificate
 		dialError error
-		kind      ProblemKind
+		kind      finding.Kind
 		text      string
 	}{
-		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() - 1}, refused, ProblemCertificate, "expired at"},
-		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, refused, ProblemCertificate, "unknown authority"},
-		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, errors.New("timeout"), ProblemNodeDown, "timeout"},
-		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() + 1}, refused, ProblemNodeDown, "does not answer"},
+		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() - 1}, refused, finding.Certificate, "expired at"},
+		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, refused, finding.Certificate, "unknown authority"},
+		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, errors.New("timeout"), finding.NodeDown, "timeout"},
+		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() + 1}, refused, finding.NodeDown, "does not answer"},
 	} {
 		b := &probedBroker{Broker: &fsm.Broker{ID: 2, Fenced: true}, dialError: c.dialError, healthAge: time.Hour}
 		b.health = &quorumv1.BrokerHealth{Certificates: []*quorumv1.ListenerCertificate{c.last}}
@@ -265,14 +267,14 @@ func TestDoctorFindsFailedDirectoriesAndLeaderlessPartitions(t *testing.T) {
 	img := goldenImage(t)
 	var partitions, disks Report
 	(&brokerSurvey{image: img}).addTo(&partitions)
-	checkCause(t, partitions.Problems, ProblemNotReady, "skiff explain b.b-3")
+	checkCause(t, partitions.Problems, finding.NotReady, "skiff explain b.b-3")
 	(&brokerSurvey{image: img, brokers: []*probedBroker{{Broker: &fsm.Broker{ID: 4, Directories: []fsm.UUID{{0xff}}}}}}).addTo(&disks)
-	checkCause(t, disks.Problems, ProblemDisk, "broker 4 has 1 replicas in a failed log directory")
+	checkCause(t, disks.Problems, finding.Disk, "broker 4 has 1 replicas in a failed log directory")
 }
 
-func checkCause(t *testing.T, list []*Problem, kind ProblemKind, text string) {
+func checkCause(t *testing.T, list []*Finding, kind finding.Kind, text string) {
 	t.Helper()
-	first := Problem{}
+	first := Finding{}
 	if len(list) > 0 {
 		first = *list[0]
 	}
@@ -286,30 +288,30 @@ func TestAdviceDuringAReplacement(t *testing.T) {
 	s.Changes = []MemberChange{
 		{ID: 103, Directory: "disk2", Address: "c3:9093", Role: "voter", Leaving: true}, {ID: 103, Directory: "new", Address: "new:1", Role: "learner"},
 	}
-	checkCause(t, s.problems(), ProblemNotReady, "`skiff quorum replace 103@new:1`; to keep the old node, run `skiff quorum replace 103@c3:9093`")
+	checkCause(t, s.problems(), finding.NotReady, "`skiff quorum replace 103@new:1`; to keep the old node, run `skiff quorum replace 103@c3:9093`")
 
 	// Without a controller, the learner must not look like a node with the wrong directory.
 	s = examinedQuorum(3)
 	s.silence(1)
 	s.ActiveID, s.Nodes[0].Active, s.Nodes[2].Directory, s.Nodes[2].Role = -1, false, "new", "learner"
-	checkCause(t, s.problems(), ProblemNoMajority, "node 102 does not answer; the replacement of node 103 does not vote yet")
+	checkCause(t, s.problems(), finding.NoMajority, "node 102 does not answer; the replacement of node 103 does not vote yet")
 
 	// A learner at the voter's address shows that the old disk is gone. With a second lost disk, no controller will come.
 	s.wipe(1)
 	s.ActiveID, s.Nodes[0].Active = -1, false
-	checkCause(t, s.problems(), ProblemNoMajority, "2 of 3 voters have lost their disks (102,103)")
+	checkCause(t, s.problems(), finding.NoMajority, "2 of 3 voters have lost their disks (102,103)")
 	s.Nodes[2].Address = "new:1" // the old node may only be stopped
-	checkCause(t, s.problems(), ProblemNoMajority, "1 of 3 voters can vote")
+	checkCause(t, s.problems(), finding.NoMajority, "1 of 3 voters can vote")
 }
 
 func TestTheAdviceOfALocalClusterComesFirst(t *testing.T) {
 	const want = "run `skiff node resume x`"
 	s := examinedQuorum(3)
-	s.local = LocalFixes{Cluster: want, Nodes: map[int32]string{103: want}}
-	for i, kind := range []ProblemKind{ProblemNodeDown, ProblemNoMajority, ProblemNodeDown} {
+	s.local = LocalFixes{Cluster: next(want), Nodes: map[int32]advice.Step{103: next(want)}}
+	for i, kind := range []finding.Kind{finding.NodeDown, finding.NoMajority, finding.NodeDown} {
 		s.silence(2 - i)
 		checkCause(t, s.problems(), kind, want)
 	}
-	b := probedBroker{Broker: &fsm.Broker{}, localFix: want}
-	checkCause(t, []*Problem{b.problem(nil)}, ProblemNodeDown, want)
+	b := probedBroker{Broker: &fsm.Broker{}, localFix: next(want)}
+	checkCause(t, []*Finding{b.problem(nil)}, finding.NodeDown, want)
 }

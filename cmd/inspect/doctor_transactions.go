@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -51,22 +52,22 @@ func (c *Cluster) findHanging(ctx context.Context, s *brokerSurvey) ([]OpenTrans
 
 // transactions returns the problems of transactions and their coordinators. Some may be nil. A blocked id stays for
 // days, so it must not hide the advice for its own hanging transaction.
-func (s *brokerSurvey) transactions() (list []*Problem, notes []string) {
+func (s *brokerSurvey) transactions() (list []*Finding) {
 	stuck := hangingProblem(s.hanging)
 	for _, b := range s.brokers {
 		h := b.current()
-		list = append(list, blockedIDProblem(b.name(), h).of(b.ID), idMemoryProblem(b.name(), h).of(b.ID))
+		list = append(list, blockedIDProblem(b.name(), h).Of(b.ID), idMemoryProblem(b.name(), h).Of(b.ID))
 		if old := h.GetOldTransactions(); stuck == nil && len(old) > 0 && old[0].GetOverdue() {
-			stuck = overdueProblem(old[0]).of(b.ID)
+			stuck = overdueProblem(old[0]).Of(b.ID)
 		}
 	}
 	if s.hangingError != nil {
-		notes = append(notes, fmt.Sprintf("cannot check whether old transactions hang: %v; `skiff txn hanging` checks that", s.hangingError))
+		list = append(list, finding.Note(finding.Unchecked, next("`skiff txn hanging` checks that"), "cannot check whether old transactions hang: %v", s.hangingError))
 	}
-	return append([]*Problem{stuck}, list...), notes
+	return append([]*Finding{stuck}, list...)
 }
 
-func hangingProblem(hanging []OpenTransaction) *Problem {
+func hangingProblem(hanging []OpenTransaction) *Finding {
 	if len(hanging) == 0 {
 		return nil
 	}
@@ -80,36 +81,36 @@ func hangingProblem(hanging []OpenTransaction) *Problem {
 	if t.Owner != nil {
 		producer += fmt.Sprintf(" (transactional id %q)", t.Owner.TransactionalID)
 	}
-	return newProblem(ProblemTransaction,
-		fmt.Sprintf("stop the producer; if read_committed consumers get the transaction's records from another partition, run `skiff txn commit %[1]s`, "+
-			"otherwise `skiff txn abort %[1]s`; `skiff txn hanging` has the details", args),
+	return finding.New(finding.Transaction,
+		next("%s; `skiff txn hanging` has the details", fmt.Sprintf("stop the producer; if read_committed consumers get the transaction's records from another partition, run `skiff txn commit %[1]s`, "+
+			"otherwise `skiff txn abort %[1]s`", args)),
 		"a transaction of %s hangs in %s%s: no coordinator has it, so read_committed consumers and compaction stop at offset %d",
 		producer, t.PartitionName(), more, t.StartOffset)
 }
 
 // overdueProblem describes a transaction that is not known to hang, but should have ended.
-func overdueProblem(t *quorumv1.OldTransaction) *Problem {
-	return newProblem(ProblemTransaction,
-		fmt.Sprintf("run `skiff txn hanging %s`; if it finds nothing, the coordinator cannot write the marker, and its log has the reason", t.GetTopic()),
+func overdueProblem(t *quorumv1.OldTransaction) *Finding {
+	return finding.New(finding.Transaction,
+		next("run `skiff txn hanging %s`; if it finds nothing, the coordinator cannot write the marker, and its log has the reason", t.GetTopic()),
 		"a transaction of producer %d has been open in %s-%d for %s, longer than transaction.max.timeout.ms; read_committed consumers stop at offset %d",
 		t.GetProducerId(), t.GetTopic(), t.GetPartitionId(), human.Duration(milliseconds(t.GetAgeMs())), t.GetFirstOffset())
 }
 
-func blockedIDProblem(broker string, h *quorumv1.BrokerHealth) *Problem {
+func blockedIDProblem(broker string, h *quorumv1.BrokerHealth) *Finding {
 	if len(h.GetBlockedTransactionalIds()) == 0 {
 		return nil
 	}
-	return newProblem(ProblemTransaction,
-		"if a newer build wrote the record, upgrade the broker; otherwise give the producer another id, and run `skiff txn hanging`. `skiff txn list --state Blocked` lists all such ids",
+	return finding.New(finding.Transaction,
+		next("if a newer build wrote the record, upgrade the broker; otherwise give the producer another id, and run `skiff txn hanging`. `skiff txn list --state Blocked` lists all such ids"),
 		"%s blocks the transactional id %q, because its last record is malformed", broker, h.GetBlockedTransactionalIds()[0])
 }
 
 // idMemoryProblem reports a budget with less than a sixteenth free.
-func idMemoryProblem(broker string, h *quorumv1.BrokerHealth) *Problem {
+func idMemoryProblem(broker string, h *quorumv1.BrokerHealth) *Finding {
 	used, most := h.GetTransactionalIdBytes(), h.GetTransactionalIdBytesMax()
 	if used <= most-most/16 {
 		return nil
 	}
-	return newProblem(ProblemTransaction, "lower transactional.id.expiration.ms and restart the brokers, or give them more memory",
+	return finding.New(finding.Transaction, next("lower transactional.id.expiration.ms and restart the brokers, or give them more memory"),
 		"the transactional ids of %s use %d%% of their memory; when it is full, producers with a new id cannot start", broker, 100*used/max(most, 1))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -201,7 +202,7 @@ func (s *brokerSurvey) faults() (list []explain.Fault) {
 		fault := explain.Fault{Cause: p.Cause, Fix: p.Fix, Broker: p.Brokers[0], Leader: fsm.NoLeader}
 		if len(p.Brokers) == 1 {
 			// The history explains a fenced broker, but has nothing on disks, certificates and links.
-			if b := s.broker(fault.Broker); !b.Fenced || b.health.GetExitError() != "" || !slices.Contains([]ProblemKind{ProblemNodeDown, ProblemNotReady, ProblemRefused}, p.Kind) {
+			if b := s.broker(fault.Broker); !b.Fenced || b.health.GetExitError() != "" || !slices.Contains([]finding.Kind{finding.NodeDown, finding.NotReady, finding.Refused}, p.Kind) {
 				list = append(list, fault)
 			}
 			continue

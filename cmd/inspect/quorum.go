@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -65,7 +66,7 @@ type Quorum struct {
 	Tolerance *VoterSet      `json:"tolerance,omitempty"`
 	Changes   []MemberChange `json:"changes,omitempty"`
 	// Problems are in the order in which to repair them. A healthy quorum can have some, such as a wrong clock.
-	Problems []*Problem `json:"-"`
+	Problems []*Finding `json:"-"`
 	// local and image are used only for the diagnosis. image is nil unless the caller follows the metadata.
 	local LocalFixes
 	image *fsm.Image
@@ -99,7 +100,7 @@ func (s Quorum) TroubleOf(n Node) string {
 		return "an init, a recovery or a restore is unfinished; keep this disk"
 	case n.Lineage == "":
 		return "empty"
-	case !n.Ready && slices.ContainsFunc(s.Problems, func(p *Problem) bool { return p.Kind == ProblemNoMajority }):
+	case !n.Ready && slices.ContainsFunc(s.Problems, func(p *Finding) bool { return p.Kind == finding.NoMajority }):
 		return "no majority"
 	}
 	return n.Trouble
@@ -113,11 +114,11 @@ func (s Quorum) Err() error {
 	if !slices.ContainsFunc(s.Nodes, Node.reachable) {
 		return exit.Failed(s.Problems[0].Fix, "%s", s.Problems[0].Cause)
 	}
-	cause, fix := joined(s.Problems)
+	cause, step := joined(s.Problems)
 	if known := s.reference(); known != nil && known.Active && len(known.Voters) > 2 && s.margin(known) == 0 {
 		cause += "; the quorum still works, but one more failure will stop it"
 	}
-	return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the quorum is not healthy: " + cause, Fix: fix}
+	return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the quorum is not healthy: " + cause, Fix: step.Fix}
 }
 
 // lineageText formats a lineage, and the zero value as "".

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -95,13 +97,13 @@ func (s Quorum) isLeaving(v Voter) bool {
 func (n Node) isJoining() bool { return n.Role != "" && n.Role != "voter" }
 
 // changeProblems describes the changes in progress.
-func (s Quorum) changeProblems() (list []*Problem) {
+func (s Quorum) changeProblems() (list []*Finding) {
 	for _, c := range s.Changes {
 		cause := fmt.Sprintf("node %d at %s is joining: %s", c.ID, c.Address, c.Waiting)
 		if c.Leaving {
 			cause = fmt.Sprintf("directory %s of node %d is leaving: %s", c.Directory, c.ID, c.Waiting)
 		}
-		list = append(list, &Problem{Kind: ProblemNotReady, Cause: cause, Fix: s.changeFix(c.ID)})
+		list = append(list, finding.New(finding.NotReady, advice.Step{Fix: s.changeFix(c.ID)}, "%s", cause))
 	}
 	return list
 }

@@ -27,7 +27,7 @@ func quorumOf(n int) Quorum {
 }
 
 // problems diagnoses a copy of s.
-func (s Quorum) problems() []*Problem {
+func (s Quorum) problems() []*Finding {
 	s.diagnose()
 	return s.Problems
 }

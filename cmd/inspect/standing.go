@@ -3,12 +3,12 @@ package inspect
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -42,7 +42,7 @@ func RoleOf(p fsm.Partition, broker int32) Role {
 
 // Standing is the state of a broker or a replica, in words for a reader who does not know the protocol.
 type Standing struct {
-	Level past.Level
+	Level finding.Level
 	// Word is a short label, such as "down".
 	Word string
 	// Cause can follow "because", such as "broker 4 is down". It is empty at LevelOK, as are the following.
@@ -54,22 +54,22 @@ type Standing struct {
 // BrokerStanding describes a broker. For the present it adds what the latest diagnosis has found.
 func (v *View) BrokerStanding(m *past.Moment, id int32) Standing {
 	s := registeredStanding(m, id)
-	if s.Level != past.LevelOK {
+	if s.Level != finding.LevelOK {
 		s.Cause = fmt.Sprintf("broker %d is %s", id, s.Word)
 	}
 	p := v.problemOf(m, id)
 	switch {
-	case p != nil && s.Level == past.LevelOK:
-		s = Standing{Level: past.LevelWarning, Word: "needs attention", Cause: p.Cause, Detail: human.Sentences(p.Fix), Command: CommandIn(p.Fix)}
+	case p != nil && s.Level == finding.LevelOK:
+		s = Standing{Level: finding.LevelWarning, Word: "needs attention", Cause: p.Cause, Detail: human.Sentences(p.Fix), Command: p.Command.String()}
 	case p != nil && s.Word == "down":
-		if p.Kind != ProblemNodeDown { // the history has said that already
+		if p.Kind != finding.NodeDown { // the history has said that already
 			s.Detail = human.Sentences(s.Detail, p.Cause)
 		}
-		s.Detail, s.Command = human.Sentences(s.Detail, strings.Replace(p.Fix, "; "+explainHint(id), "", 1)), CommandIn(p.Fix)
+		s.Detail, s.Command = human.Sentences(s.Detail, p.Fix), p.Command.String()
 	case s.Word == "down" && m.Live:
 		s.Detail = human.Sentences(s.Detail, "start it, and read its log if it exits")
 	}
-	if s.Level != past.LevelOK {
+	if s.Level != finding.LevelOK {
 		s.Command = nextCommand(m, s.Command, fmt.Sprint("broker ", id))
 	}
 	return s
@@ -80,19 +80,19 @@ func registeredStanding(m *past.Moment, id int32) Standing {
 	b, ok := m.Image.Broker(id)
 	switch {
 	case !ok:
-		return Standing{Level: past.LevelFailure, Word: "not registered"}
+		return Standing{Level: finding.LevelFailure, Word: "not registered"}
 	case b.HeldFenced():
-		return Standing{Level: past.LevelWarning, Word: "fenced by an operator", Detail: fencingOf(m, id), Command: fmt.Sprint("skiff broker resume ", id)}
+		return Standing{Level: finding.LevelWarning, Word: "fenced by an operator", Detail: fencingOf(m, id), Command: fmt.Sprint("skiff broker resume ", id)}
 	case b.Fenced && m.IsStarting(b):
-		return Standing{Level: past.LevelWarning, Word: "starting", Command: fmt.Sprint("skiff broker wait ", id)}
+		return Standing{Level: finding.LevelWarning, Word: "starting", Command: fmt.Sprint("skiff broker wait ", id)}
 	case b.Fenced:
-		return Standing{Level: past.LevelFailure, Word: "down", Detail: fencingOf(m, id)}
+		return Standing{Level: finding.LevelFailure, Word: "down", Detail: fencingOf(m, id)}
 	case b.InControlledShutdown:
-		return Standing{Level: past.LevelWarning, Word: BrokerShuttingDown}
+		return Standing{Level: finding.LevelWarning, Word: BrokerShuttingDown}
 	case b.Drained():
-		return Standing{Level: past.LevelOK, Word: "drained"}
+		return Standing{Level: finding.LevelOK, Word: "drained"}
 	}
-	return Standing{Level: past.LevelOK, Word: BrokerActive}
+	return Standing{Level: finding.LevelOK, Word: BrokerActive}
 }
 
 // fencingOf says when and why a broker was fenced. It returns "" if the history does not reach back that far.
@@ -123,7 +123,7 @@ func (v *View) currentDiagnosis(m *past.Moment) *Diagnosis {
 }
 
 // problemOf returns the first problem that is in the broker itself, or nil.
-func (v *View) problemOf(m *past.Moment, id int32) *Problem {
+func (v *View) problemOf(m *past.Moment, id int32) *Finding {
 	if d := v.currentDiagnosis(m); d != nil {
 		for _, p := range d.Problems {
 			if slices.Equal(p.Brokers, []int32{id}) {
@@ -140,33 +140,33 @@ func (v *View) ReplicaStanding(m *past.Moment, p fsm.Partition, id int32) Standi
 	b, ok := m.Image.Broker(id)
 	switch {
 	case role == RoleLeader || role == RoleInSync && p.Leader != fsm.NoLeader:
-		return Standing{Level: past.LevelOK, Word: string(role)}
+		return Standing{Level: finding.LevelOK, Word: string(role)}
 	case !ok || !b.Active():
 		return broker
 	case !b.Online(p.DirectoryOf(id)):
-		broker.Level, broker.Word, broker.Cause = past.LevelFailure, "disk failed", fmt.Sprintf("its log directory on broker %d has failed", id)
+		broker.Level, broker.Word, broker.Cause = finding.LevelFailure, "disk failed", fmt.Sprintf("its log directory on broker %d has failed", id)
 		return broker
 	case p.Leader == fsm.NoLeader:
-		return Standing{Level: past.LevelOK, Word: "waiting for a leader"}
+		return Standing{Level: finding.LevelOK, Word: "waiting for a leader"}
 	case b.Unwritable(p.DirectoryOf(id)):
-		broker.Level, broker.Word, broker.Cause = past.LevelWarning, "cannot write", fmt.Sprintf("the disk of broker %d is full or hangs", id)
+		broker.Level, broker.Word, broker.Cause = finding.LevelWarning, "cannot write", fmt.Sprintf("the disk of broker %d is full or hangs", id)
 		return broker
 	}
 	if d := v.currentDiagnosis(m); d != nil {
 		for _, f := range d.faults {
 			if f.Broker == id && (f.Leader == fsm.NoLeader || f.Leader == p.Leader) {
-				return Standing{Level: past.LevelWarning, Word: "cannot catch up", Cause: f.Cause, Detail: human.Sentences(f.Fix), Command: CommandIn(f.Fix)}
+				return Standing{Level: finding.LevelWarning, Word: "cannot catch up", Cause: f.Cause, Detail: human.Sentences(f.Fix)}
 			}
 		}
 	}
 	if role == RoleJoining {
 		return Standing{
-			Level: past.LevelWarning, Word: "copying the log", Cause: fmt.Sprintf("a reassignment is still copying it to broker %d", id),
+			Level: finding.LevelWarning, Word: "copying the log", Cause: fmt.Sprintf("a reassignment is still copying it to broker %d", id),
 			Command: "skiff reassign list",
 		}
 	}
 	return Standing{
-		Level: past.LevelWarning, Word: "behind", Cause: fmt.Sprintf("broker %d has not caught up with the leader", id),
+		Level: finding.LevelWarning, Word: "behind", Cause: fmt.Sprintf("broker %d has not caught up with the leader", id),
 		Detail: fmt.Sprintf("Broker %d runs, and the replica rejoins by itself once it has caught up.", id),
 	}
 }
@@ -178,14 +178,4 @@ func nextCommand(m *past.Moment, command, subject string) string {
 		return fmt.Sprintf("skiff explain %s --as-of %d", subject, m.Offset)
 	}
 	return cmp.Or(command, "skiff explain "+subject)
-}
-
-var quotedCommand = regexp.MustCompile("`(skiff [^`]+)`")
-
-// CommandIn returns the first command that a fix names, or "".
-func CommandIn(fix string) string {
-	if match := quotedCommand.FindStringSubmatch(fix); match != nil {
-		return match[1]
-	}
-	return ""
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -31,7 +32,7 @@ func (v *View) PartitionVerdict(m *past.Moment, t past.TopicSummary, n int32) pa
 		} else if len(p.Adding) > 0 {
 			detail += " A reassignment is moving it."
 		}
-		return past.Verdict{Level: past.LevelOK, Headline: name + " is healthy.", Detail: detail}
+		return past.Verdict{Level: finding.LevelOK, Headline: name + " is healthy.", Detail: detail}
 	case past.UnderReplicated:
 		state, effect = "is under-replicated", inSync+", so it still accepts writes"
 	case past.BelowMinISR:
@@ -53,10 +54,10 @@ func (v *View) hiddenTrouble(m *past.Moment, name string, uses func(broker int32
 		return past.Verdict{}, false
 	}
 	for _, p := range d.Problems {
-		if len(p.Brokers) == 1 && slices.Contains([]ProblemKind{ProblemDisk, ProblemAddress, ProblemNodeDown}, p.Kind) && uses(p.Brokers[0]) {
+		if len(p.Brokers) == 1 && slices.Contains([]finding.Kind{finding.Disk, finding.Address, finding.NodeDown}, p.Kind) && uses(p.Brokers[0]) {
 			return past.Verdict{
-				Level: past.LevelWarning, Headline: fmt.Sprintf("%s is on broker %d, which needs attention.", name, p.Brokers[0]),
-				Detail: human.Sentences(p.Cause, p.Fix), Command: nextCommand(m, CommandIn(p.Fix), fmt.Sprint("broker ", p.Brokers[0])),
+				Level: finding.LevelWarning, Headline: fmt.Sprintf("%s is on broker %d, which needs attention.", name, p.Brokers[0]),
+				Detail: human.Sentences(p.Cause, p.Fix), Command: nextCommand(m, p.Command.String(), fmt.Sprint("broker ", p.Brokers[0])),
 			}, true
 		}
 	}
@@ -85,7 +86,7 @@ func (v *View) whyUnhealthy(m *past.Moment, partitions ...fsm.Partition) (why St
 		}
 		for _, id := range p.Replicas {
 			s := v.ReplicaStanding(m, p, id)
-			if s.Level == past.LevelOK {
+			if s.Level == finding.LevelOK {
 				continue
 			}
 			if !slices.Contains(causes, s.Cause) {
@@ -134,7 +135,7 @@ func weightOf(p fsm.Partition, id int32, s Standing) int {
 	switch {
 	case p.Leader == fsm.NoLeader && slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR), id):
 		return 2
-	case s.Level == past.LevelFailure:
+	case s.Level == finding.LevelFailure:
 		return 1
 	}
 	return 0
@@ -147,8 +148,8 @@ func because(why Standing) string {
 	return ", because " + why.Cause + "."
 }
 
-func levelOf(h past.Health) past.Level {
-	return [...]past.Level{past.Healthy: past.LevelOK, past.UnderReplicated: past.LevelWarning, past.BelowMinISR: past.LevelFailure, past.Leaderless: past.LevelFailure}[h]
+func levelOf(h past.Health) finding.Level {
+	return [...]finding.Level{past.Healthy: finding.LevelOK, past.UnderReplicated: finding.LevelWarning, past.BelowMinISR: finding.LevelFailure, past.Leaderless: finding.LevelFailure}[h]
 }
 
 func isOrAre(n int) string {
@@ -192,7 +193,7 @@ func (v *View) TopicVerdict(m *past.Moment, t past.TopicSummary, examples []fsm.
 		if warning, found := v.hiddenTrouble(m, t.Name, func(id int32) bool { return hasReplicaOn(t.Topic, id) }); found {
 			return warning
 		}
-		return past.Verdict{Level: past.LevelOK, Headline: "All partitions are healthy.", Detail: "Each has a leader, and its replicas are in sync."}
+		return past.Verdict{Level: finding.LevelOK, Headline: "All partitions are healthy.", Detail: "Each has a leader, and its replicas are in sync."}
 	case past.UnderReplicated:
 		count, state, effect = t.UnderReplicated, "are under-replicated", "they still accept writes"
 	case past.BelowMinISR:
@@ -216,8 +217,8 @@ func (v *View) ClusterVerdict(m *past.Moment) past.Verdict {
 	for b := range m.Image.Brokers() {
 		s := v.BrokerStanding(m, b.ID)
 		switch {
-		case s.Level == past.LevelOK || !m.Image.Confirmed():
-		case all.Level == past.LevelOK:
+		case s.Level == finding.LevelOK || !m.Image.Confirmed():
+		case all.Level == finding.LevelOK:
 			return past.Verdict{Level: s.Level, Headline: human.Sentences(s.Cause), Detail: s.Detail, Command: s.Command}
 		case b.Fenced:
 			all.Command = s.Command
@@ -232,30 +233,30 @@ func (v *View) BrokerVerdict(m *past.Moment, id int32) past.Verdict {
 	s := v.BrokerStanding(m, id)
 	counts, _ := m.Summary().Broker(id)
 	switch {
-	case s.Level != past.LevelOK:
+	case s.Level != finding.LevelOK:
 		return past.Verdict{Level: s.Level, Headline: human.Sentences(s.Cause), Detail: s.Detail, Command: s.Command}
 	case counts.OutOfSync > 0:
 		return v.laggingVerdict(m, counts)
 	case s.Word != BrokerActive:
 		return past.Verdict{
-			Level: past.LevelOK, Headline: fmt.Sprintf("Broker %d is drained.", id), Detail: "It gets no new replicas, and leads only what no other broker can lead.",
+			Level: finding.LevelOK, Headline: fmt.Sprintf("Broker %d is drained.", id), Detail: "It gets no new replicas, and leads only what no other broker can lead.",
 			Command: nextCommand(m, fmt.Sprint("skiff broker resume ", id), fmt.Sprint("broker ", id)),
 		}
 	case counts.Replicas == 0:
-		return past.Verdict{Level: past.LevelOK, Headline: fmt.Sprintf("Broker %d is healthy.", id), Detail: "It has no replicas yet."}
+		return past.Verdict{Level: finding.LevelOK, Headline: fmt.Sprintf("Broker %d is healthy.", id), Detail: "It has no replicas yet."}
 	}
-	return past.Verdict{Level: past.LevelOK, Headline: fmt.Sprintf("Broker %d is healthy.", id), Detail: "All its replicas are in sync."}
+	return past.Verdict{Level: finding.LevelOK, Headline: fmt.Sprintf("Broker %d is healthy.", id), Detail: "All its replicas are in sync."}
 }
 
 func (v *View) laggingVerdict(m *past.Moment, b past.BrokerSummary) past.Verdict {
 	result := past.Verdict{
-		Level:    past.LevelWarning,
+		Level:    finding.LevelWarning,
 		Headline: fmt.Sprintf("Broker %d runs, but %d of its %d replicas %s out of sync.", b.ID, b.OutOfSync, b.Replicas, isOrAre(b.OutOfSync)),
 		Detail:   "They rejoin by themselves once they have caught up with their leaders.", Command: fmt.Sprint("skiff broker wait ", b.ID),
 	}
 	if d := v.currentDiagnosis(m); d != nil {
-		if i := slices.IndexFunc(d.Problems, func(p *Problem) bool { return slices.Contains(p.Brokers, b.ID) }); i >= 0 {
-			result.Detail, result.Command = human.Sentences(d.Problems[i].Cause, d.Problems[i].Fix), CommandIn(d.Problems[i].Fix)
+		if i := slices.IndexFunc(d.Problems, func(p *Finding) bool { return slices.Contains(p.Brokers, b.ID) }); i >= 0 {
+			result.Detail, result.Command = human.Sentences(d.Problems[i].Cause, d.Problems[i].Fix), d.Problems[i].Command.String()
 		}
 	}
 	result.Command = nextCommand(m, result.Command, fmt.Sprint("broker ", b.ID))
@@ -265,23 +266,23 @@ func (v *View) laggingVerdict(m *past.Moment, b past.BrokerSummary) past.Verdict
 // Verdict describes the quorum by its first problem.
 func (s Quorum) Verdict() past.Verdict {
 	if len(s.Problems) == 0 {
-		return past.Verdict{Level: past.LevelOK, Headline: "The quorum is healthy.", Detail: human.Sentences(s.summary())}
+		return past.Verdict{Level: finding.LevelOK, Headline: "The quorum is healthy.", Detail: human.Sentences(s.summary())}
 	}
-	p, level := s.Problems[0], past.LevelWarning
+	p, level := s.Problems[0], finding.LevelWarning
 	if s.ActiveID < 0 {
-		level = past.LevelFailure
+		level = finding.LevelFailure
 	}
-	return past.Verdict{Level: level, Headline: human.Sentences(p.Cause), Detail: human.Sentences(s.summary(), p.Fix), Command: cmp.Or(CommandIn(p.Fix), "skiff quorum status")}
+	return past.Verdict{Level: level, Headline: human.Sentences(p.Cause), Detail: human.Sentences(s.summary(), p.Fix), Command: cmp.Or(p.Command.String(), "skiff quorum status")}
 }
 
 // TermVerdict says which node was the last to claim the role of active controller. The history has no more than that.
 func TermVerdict(m *past.Moment) past.Verdict {
 	claim, ok := m.Image.Claim()
 	if !ok {
-		return past.Verdict{Level: past.LevelWarning, Headline: "No node had become the active controller yet."}
+		return past.Verdict{Level: finding.LevelWarning, Headline: "No node had become the active controller yet."}
 	}
 	return past.Verdict{
-		Level: past.LevelOK, Headline: fmt.Sprintf("Node %d was the last to become the active controller.", claim.NodeID),
+		Level: finding.LevelOK, Headline: fmt.Sprintf("Node %d was the last to become the active controller.", claim.NodeID),
 		Detail: fmt.Sprintf("That was in controller epoch %d.", m.Image.ControllerEpoch()),
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
 
@@ -30,8 +31,8 @@ func TestPartitionOnAFullDiskIsNotCalledHealthy(t *testing.T) {
 			t.Fatal(err)
 		}
 		topic, holder := m.Summary().Topics[0], c.Partition("orders", 0).Leader
-		for full, want := range map[int32]past.Level{holder: past.LevelWarning, 3 - holder: past.LevelOK} {
-			d := &Diagnosis{Report: &Report{Problems: []*Problem{newProblem(ProblemDisk, "enlarge it", "the disk is full").of(full)}}, Time: time.Now()}
+		for full, want := range map[int32]finding.Level{holder: finding.LevelWarning, 3 - holder: finding.LevelOK} {
+			d := &Diagnosis{Report: &Report{Problems: []*Finding{finding.New(finding.Disk, next("enlarge it"), "the disk is full").Of(full)}}, Time: time.Now()}
 			d.situation, _ = v.situation()
 			v.update(func() bool { v.diagnosis = d; return true })
 			for _, got := range []past.Verdict{v.PartitionVerdict(m, topic, 0), v.TopicVerdict(m, topic, nil)} {

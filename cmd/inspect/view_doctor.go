@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -42,7 +43,7 @@ type Diagnosis struct {
 type situation struct {
 	state    ViewState
 	node     int32
-	level    past.Level
+	level    finding.Level
 	headline string
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -177,7 +178,7 @@ func TestViewAgreesWithTheCommands(t *testing.T) {
 			}
 		}
 		verdict := past.Verdict{
-			Level: past.LevelWarning, Headline: "Broker 3 is down.", Command: "skiff explain broker 3",
+			Level: finding.LevelWarning, Headline: "Broker 3 is down.", Command: "skiff explain broker 3",
 			Detail: "6 partitions have 2 of 3 replicas in sync. All of them accept writes.",
 		}
 		if now.Verdict() != verdict {
@@ -185,7 +186,7 @@ func TestViewAgreesWithTheCommands(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second) // until the other nodes have reached the restarted one
 		awaitView(t, v, time.Minute, "diagnosis", func() bool { d := v.Doctor(); return d != nil && !d.Stale })
-		checkCause(t, v.Doctor().Problems, ProblemNodeDown, "broker 3")
+		checkCause(t, v.Doctor().Problems, finding.NodeDown, "broker 3")
 	})
 }
 

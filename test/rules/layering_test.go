@@ -90,6 +90,7 @@ var layers = []string{
 	"cmd/advice",
 	"cmd/human",
 	"cmd/inspect/sample",
+	"cmd/inspect/finding",
 	"cmd/inspect/explain",
 	"cmd/inspect/lag",
 	"cmd/inspect/past",

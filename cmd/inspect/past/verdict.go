@@ -6,22 +6,13 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
-)
-
-// Level says how bad a moment is.
-type Level string
-
-// The levels. At LevelFailure, some partitions refuse writes with acks=all.
-const (
-	LevelOK      Level = "ok"
-	LevelWarning Level = "warning"
-	LevelFailure Level = "failure"
 )
 
 // Verdict describes a moment in a few sentences, from the metadata alone.
 type Verdict struct {
-	Level Level `json:"level"`
+	Level finding.Level `json:"level"`
 	// Headline is the cause, and Detail its effect on the partitions.
 	Headline string `json:"headline"`
 	Detail   string `json:"detail"`
@@ -32,23 +23,23 @@ type Verdict struct {
 // Verdict describes the moment.
 func (m *Moment) Verdict() Verdict {
 	s := m.Summary()
-	v := Verdict{Level: LevelWarning, Detail: s.detail()}
+	v := Verdict{Level: finding.LevelWarning, Detail: s.detail()}
 	if s.Leaderless+s.BelowMinISR > 0 {
-		v.Level = LevelFailure
+		v.Level = finding.LevelFailure
 	}
 	v.Headline, v.Command = m.brokerTrouble()
 	switch {
 	case !m.Image.Confirmed():
 		return Verdict{v.Level, "The quorum was restored, and awaits confirmation.", v.Detail, "skiff quorum awaiting"}
 	case len(s.Brokers) == 0 && s.Partitions == 0:
-		return Verdict{LevelWarning, "No broker is registered.", "", "skiff doctor"}
+		return Verdict{finding.LevelWarning, "No broker is registered.", "", "skiff doctor"}
 	case v.Headline != "":
 	case s.Leaderless > 0:
 		v.Headline = "Some partitions are offline."
 	case s.Problems() > 0:
 		v.Headline = "Some replicas are out of sync."
 	default:
-		return Verdict{Level: LevelOK, Headline: "Everything works.", Detail: v.Detail}
+		return Verdict{Level: finding.LevelOK, Headline: "Everything works.", Detail: v.Detail}
 	}
 	v.Command = cmp.Or(v.Command, "skiff explain "+s.worstPartition())
 	if !m.Live {

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -52,6 +53,9 @@ func doctorTable(r *inspect.Report) (table output.Rows) {
 	} else {
 		table.Add("cause", r.Problems[0].Cause)
 		table.Add("next", r.Problems[0].Fix)
+		if brokers := r.Problems[0].Brokers; len(brokers) > 0 {
+			table.Add("more", fmt.Sprintf("`skiff explain broker %d` has the history", brokers[0]))
+		}
 		for _, p := range r.Problems[1:] {
 			table.Add("also", p.Cause)
 		}
@@ -59,8 +63,8 @@ func doctorTable(r *inspect.Report) (table output.Rows) {
 	for _, line := range r.State {
 		table.Add("state", line)
 	}
-	for _, line := range r.Notes {
-		table.Add("note", line)
+	for _, note := range r.Notes {
+		table.Add("note", note.String())
 	}
 	return table
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -24,7 +24,7 @@ func TestARejoiningNodeIsNotALostDisk(t *testing.T) {
 		c.Crash(n)
 		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+n.Dir, exit.CodeOK, "start the node")
 		c.Start(n)
-		checkDoctorNow(t, c, inspect.ProblemNotReady, "joins by itself")
+		checkDoctorNow(t, c, finding.NotReady, "joins by itself")
 		if out := expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "waiting to join"); strings.Contains(out, "replace") {
 			t.Error(out)
 		}
@@ -55,7 +55,7 @@ func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		f := finderOf(c)
 		c.Crash(c.AddLearner(104))
-		checkDoctorNow(t, c, inspect.ProblemNotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
+		checkDoctorNow(t, c, finding.NotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
 		expectExit(t, f.quorumRemove(), "104", exit.CodeOK, "was removed")
 		expectExit(t, f.quorumAdd(), "105@"+c.Add(105).Addr, exit.CodeOK, "Ctrl-C ends only the wait")
 	})
@@ -71,7 +71,7 @@ func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
 		c.DestroyQuorum()
 		c.Crash(c.Broker(2))
 		c.Restore(img)
-		checkDoctor(t, c, inspect.ProblemNodeDown, "if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
+		checkDoctor(t, c, finding.NodeDown, "if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
 		expectExit(t, finderOf(c.Quorum).quorumAwaiting(), "", exit.CodeOK, "run `skiff elect --awaiting`\n")
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -25,13 +25,13 @@ func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
 		c.Crash(long)
 		c.Start(short)
 		c.AwaitISR("orders", 0, short.ID)
-		checkDoctor(t, c, inspect.ProblemNodeDown, "broker 1", "the election of orders-0", "gave up any records from offset 1 on", "1 partitions got their current leader in an unclean")
+		checkDoctor(t, c, finding.NodeDown, "broker 1", "the election of orders-0", "gave up any records from offset 1 on", "1 partitions got their current leader in an unclean")
 		if code, list, stderr := purge(t, short.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}
 		c.Start(long)
 		c.AwaitISR("orders", 0, 1, 2)
-		checkDoctor(t, c, inspect.ProblemGivenUp, "skiff log dump "+long.Dir, "the election of orders-0", "gave up offsets 1 to 1", "broker 1 has kept them")
+		checkDoctor(t, c, finding.GivenUp, "skiff log dump "+long.Dir, "the election of orders-0", "gave up offsets 1 to 1", "broker 1 has kept them")
 		if code, list, stderr := purge(t, long.Dir, "--given-up", "--yes"); code != exit.CodeOK || len(list) != 1 {
 			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
 		}

@@ -3,10 +3,10 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"syscall"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
@@ -17,35 +17,36 @@ func (f *finder) fetchLocalFixes(ctx context.Context) inspect.LocalFixes {
 	if err != nil {
 		return inspect.LocalFixes{}
 	}
-	flags := ""
+	var flags []string
 	if f.dataFlag() && f.data != dataDefault() {
-		flags = " --data " + f.data
+		flags = []string{"--data", f.data}
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.timeout/10)
 	defer cancel()
 	nodes, err := up.List(ctx)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
-		return inspect.LocalFixes{Cluster: fmt.Sprintf("start the cluster with `skiff up --data %s`", f.data)}
+		return inspect.LocalFixes{Cluster: advice.Next("start the cluster with `skiff up --data %s`", f.data)}
 	}
 	return localFixesOf(nodes, flags)
 }
 
 // localFixesOf appends flags to each command.
-func localFixesOf(nodes []localcluster.Node, flags string) inspect.LocalFixes {
-	fixes := inspect.LocalFixes{Nodes: map[int32]string{}, Exits: map[int32]string{}}
+func localFixesOf(nodes []localcluster.Node, flags []string) inspect.LocalFixes {
+	fixes := inspect.LocalFixes{Nodes: map[int32]advice.Step{}, Exits: map[int32]string{}}
 	for _, n := range nodes {
+		do := func(verb string) advice.Args { return append(advice.Args{"skiff", "node", verb, n.Name}, flags...) }
 		switch {
 		case n.State == localcluster.Paused:
-			fixes.Nodes[n.ID] = fmt.Sprintf("run `skiff node resume %s%s`", n.Name, flags)
+			fixes.Nodes[n.ID] = advice.Next("run %s", do("resume"))
 		case n.State == localcluster.Stopped:
-			fixes.Nodes[n.ID] = fmt.Sprintf("start node %d with `skiff node restart %s%s`", n.ID, n.Name, flags)
+			fixes.Nodes[n.ID] = advice.Next("start node %d with %s", n.ID, do("restart"))
 		case n.State == localcluster.Failed || n.State == localcluster.Refused:
-			fixes.Nodes[n.ID] = fmt.Sprintf("read %s, then start node %d with `skiff node restart %s%s`", n.Log, n.ID, n.Name, flags)
+			fixes.Nodes[n.ID] = advice.Next("read %s, then start node %d with %s", n.Log, n.ID, do("restart"))
 			fixes.Exits[n.ID] = n.ExitCause
 		case n.Isolated:
-			fixes.Nodes[n.ID] = fmt.Sprintf("run `skiff node heal %s%s`", n.Name, flags)
+			fixes.Nodes[n.ID] = advice.Next("run %s", do("heal"))
 		}
-		if n.Role == localcluster.Quorum && fixes.Cluster == "" {
+		if n.Role == localcluster.Quorum && fixes.Cluster.Fix == "" {
 			fixes.Cluster = fixes.Nodes[n.ID]
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
@@ -82,7 +82,7 @@ func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkCause(t, report.Problems, inspect.ProblemWrongCluster, "correct the address")
+		checkCause(t, report.Problems, finding.WrongCluster, "correct the address")
 	})
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
-	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
@@ -134,7 +134,7 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		damageCoordinator(t, c, "damaged", []byte("garbage"))
 		c.Start(c.Broker(1))
 		c.AwaitReady()
-		checkDoctor(t, c, inspect.ProblemTransaction, "hangs in orders-0 (and 1 more)", "of producer ", `blocks the transactional id "damaged"`)
+		checkDoctor(t, c, finding.Transaction, "hangs in orders-0 (and 1 more)", "of producer ", `blocks the transactional id "damaged"`)
 		if out := expectExit(t, f.txnHanging(), "", exit.CodeOK, "Blocked"); strings.Count(out, "orders-") != 2 || strings.Contains(out, "live") {
 			t.Errorf("want the two hanging transactions:\n%s", out)
 		}
@@ -151,10 +151,10 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 
 		runAdvice(t, c, "abort", "", "orders-0")
 		checkCommitted(t, c, "live")
-		checkDoctor(t, c, inspect.ProblemTransaction, `(transactional id "damaged") hangs in orders-1`)
+		checkDoctor(t, c, finding.Transaction, `(transactional id "damaged") hangs in orders-1`)
 		runAdvice(t, c, "commit", "", "orders-1")
 		checkCommitted(t, c, "damaged", "live")
-		checkDoctor(t, c, inspect.ProblemTransaction, "skiff txn list --state Blocked")
+		checkDoctor(t, c, finding.Transaction, "skiff txn list --state Blocked")
 		f.format = output.JSON
 		expectExit(t, f.txnHanging(), "", exit.CodeOK, "[]")
 		if out := expectExit(t, f.txnList(), "--state Blocked", exit.CodeOK, `"transactional_id": "damaged"`); strings.Contains(out, "live") {
@@ -181,7 +181,7 @@ func TestTransactionOfAMissingCoordinatorIsNotEnded(t *testing.T) {
 		c.Crash(coordinator)
 		time.Sleep(17 * time.Minute)
 		expectExit(t, f.txnResolve(false), args, exit.CodeFailed, "cannot ask the transaction coordinator")
-		checkDoctor(t, c, inspect.ProblemNodeDown, "is fenced", "longer than transaction.max.timeout.ms", "cannot check whether old transactions hang")
+		checkDoctor(t, c, finding.NodeDown, "is fenced", "longer than transaction.max.timeout.ms", "cannot check whether old transactions hang")
 	})
 }
 
@@ -218,7 +218,7 @@ func TestDoctorSaysWhenTheMemoryForIDsIsFull(t *testing.T) {
 		if code != kerr.CoordinatorNotAvailable.Code {
 			t.Errorf("a new id gets the error code %d", code)
 		}
-		checkDoctor(t, c, inspect.ProblemTransaction, "transactional.id.expiration.ms")
+		checkDoctor(t, c, finding.Transaction, "transactional.id.expiration.ms")
 		if err := begin(t, c, "old", 0).EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 			t.Errorf("an existing id cannot commit: %v", err)
 		}

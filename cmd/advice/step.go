@@ -1,0 +1,76 @@
+package advice
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Args is a command as its arguments, starting with the name of the program.
+type Args []string
+
+// String returns the command line for a shell.
+func (a Args) String() string {
+	words := make([]string, len(a))
+	for i, argument := range a {
+		words[i] = ShellQuote(argument)
+	}
+	return strings.Join(words, " ")
+}
+
+// Step is what an operator does next.
+type Step struct {
+	Fix string `json:"fix"`
+	// Command is the first command to type. It is nil if the step needs none.
+	Command Args `json:"command,omitempty"`
+}
+
+// layout is unexported, so that callers can pass only constants.
+type layout string
+
+// Next builds a step from a layout of package fmt that has one verb for each value, in order. The command is the first
+// one that the layout has in backticks, or that a value of type [Step] or [Args] brings. Other values are only text:
+// each stays within its argument, and none can become a command.
+func Next(format layout, values ...any) (s Step) {
+	offer := func(command Args) {
+		if s.Command == nil && len(command) > 0 && command[0] == "skiff" {
+			s.Command = command
+		}
+	}
+	fill := func(piece string) string {
+		own := slices.Clone(values[:min(strings.Count(piece, "%"), len(values))])
+		values = values[len(own):]
+		for i, value := range own {
+			switch v := value.(type) {
+			case Step:
+				own[i] = v.Fix
+				offer(v.Command)
+			case Args:
+				own[i] = "`" + v.String() + "`"
+				offer(v)
+			}
+		}
+		return fmt.Sprintf(piece, own...)
+	}
+	for i, piece := range strings.Split(string(format), "`") {
+		if i%2 == 0 {
+			s.Fix += fill(piece)
+			continue
+		}
+		var command Args
+		for word := range strings.FieldsSeq(piece) {
+			command = append(command, fill(word))
+		}
+		s.Fix += "`" + command.String() + "`"
+		offer(command)
+	}
+	return s
+}
+
+// Or returns other if s is empty.
+func (s Step) Or(other Step) Step {
+	if s.Fix == "" {
+		return other
+	}
+	return s
+}
