@@ -178,7 +178,9 @@ func (d *topicDescriber) named(asked []kmsg.MetadataRequestTopic) (topics []kmsg
 		}
 		m, creatable := d.byName(k.name)
 		topics = append(topics, m)
-		if creatable {
+		if creatable && fsm.IsInternalTopic(k.name) { // lag monitors read __consumer_offsets before any group exists
+			unknown = append(unknown, d.call.server.coordinatorTopic(k.name).creatable(d.img, k.name))
+		} else if creatable {
 			unknown = append(unknown, d.defaults.creatable(k.name))
 		}
 	}
@@ -202,7 +204,7 @@ func (d *topicDescriber) byName(name string) (m kmsg.MetadataResponseTopic, crea
 		m.ErrorCode = kerr.InvalidTopicException.Code
 		return m, false
 	}
-	return m, d.autoCreate && !fsm.IsInternalTopic(name)
+	return m, d.autoCreate
 }
 
 // byID describes one topic. The entry for an unknown or denied id has no name.

@@ -237,6 +237,20 @@ func TestMetadataAutoCreates(t *testing.T) {
 	}
 }
 
+func TestMetadataCreatesTheOffsetsTopicWithItsOwnConfigs(t *testing.T) {
+	ts := newTestServer(t, func(c *Config) { c.AutoCreateTopics = true })
+	created := make(chan *controllerv1.CreatableTopic, 1)
+	ts.controller.create = func(_ context.Context, req *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
+		created <- req.Topics[0]
+		return &controllerv1.CreateTopicsResponse{}, nil
+	}
+	ask[*kmsg.MetadataResponse](t, ts, metadataFor(fsm.OffsetsTopic), 3)
+	waitFor(t, func() bool { return len(created) > 0 })
+	if got := <-created; got.NumPartitions != ts.config.OffsetsTopic.Partitions || len(got.Configs) == 0 {
+		t.Errorf("created %v", got)
+	}
+}
+
 func TestAllTopicsCreatesNothing(t *testing.T) {
 	ts := newTestServer(t, func(c *Config) { c.AutoCreateTopics = true })
 	ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
