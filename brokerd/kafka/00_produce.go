@@ -69,6 +69,10 @@ type produced struct {
 
 // produce appends the records, and waits for the disk in durable partitions and for the ISR if acks=-1.
 func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) (kmsg.Response, error) {
+	if c.conn.usage.delayed && req.Acks != replica.AcksNone && c.conn.abandoned() {
+		c.conn.cancelUsage()
+		return nil, errGone // the client has timed out and sends the records again
+	}
 	resp := newResponse[*kmsg.ProduceResponse](req)
 	partitions := prepareProduceResponse(req, resp)
 	s.appendAll(ctx, c, req, partitions)

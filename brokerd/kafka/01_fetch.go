@@ -41,7 +41,6 @@ var fetchAPI = api{
 	key:        1,
 	advertised: versions(4, wire.ReplicaFetchVersion),
 	served:     versions(4, wire.ReplicaFetchVersion),
-	largeFirst: true, // followers skip ApiVersions and may fetch many partitions
 	early:      true,
 	detached:   true,
 	guard:      guard{topics: authorizer.Read, note: "followers need ClusterAction instead"},
@@ -57,6 +56,8 @@ const (
 	fetchHintsVersion = 16
 	// storageErrorVersion is the first version with KAFKA_STORAGE_ERROR.
 	storageErrorVersion = 6
+	// debuggingReplicaID marks a consumer that reads each replica, such as kafka-replica-verification.sh.
+	debuggingReplicaID = -2
 	// fetchWaitMax caps MaxWaitMillis. An early empty response is always valid, and the clients' default is only 500
 	// ms.
 	fetchWaitMax = time.Minute
@@ -231,7 +232,7 @@ func (s *Server) fetchRequest(req *kmsg.FetchRequest) replica.FetchRequest {
 		ask.ReplicaID, ask.ReplicaEpoch = req.ReplicaState.ID, req.ReplicaState.Epoch
 	}
 	if ask.ReplicaID < 0 {
-		ask.ReplicaID = replica.ConsumerReplicaID // treat Kafka's debugging consumer (-2) as a normal one
+		ask.ReplicaID, ask.AnyReplica = replica.ConsumerReplicaID, ask.ReplicaID == debuggingReplicaID
 	}
 	return ask
 }

@@ -153,8 +153,8 @@ func TestFollowersSayWhichIncarnationTheyAre(t *testing.T) {
 	debug := fetchOf("foo", 7, 0, 40)
 	debug.ReplicaID = -2
 	ask[*kmsg.FetchResponse](t, ts, debug, 12)
-	if got := ts.replicas.lastFetch(t).ReplicaID; got != replica.ConsumerReplicaID {
-		t.Fatalf("the debugging consumer is replica %d", got)
+	if got := ts.replicas.lastFetch(t); got.ReplicaID != replica.ConsumerReplicaID || !got.AnyReplica {
+		t.Fatalf("the debugging consumer must be a consumer of any replica: %+v", got)
 	}
 }
 

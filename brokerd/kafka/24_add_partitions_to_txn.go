@@ -19,7 +19,6 @@ var addPartitionsToTxnAPI = api{
 	key:        24,
 	advertised: versions(0, 5),
 	served:     versions(0, 5),
-	largeFirst: true, // brokers skip ApiVersions
 	waits:      true,
 	guard:      guard{transactions: authorizer.Write, topics: authorizer.Write, note: "brokers need ClusterAction instead"},
 	handle:     handled((*Server).addPartitionsToTxn),

@@ -19,7 +19,6 @@ var writeTxnMarkersAPI = api{
 	key:        27,
 	advertised: versions(1, 2),
 	served:     versions(1, 2),
-	largeFirst: true, // brokers skip ApiVersions
 	waits:      true,
 	guard:      guardInHandler("ClusterAction for a coordinator; Alter or ClusterAction on the cluster for an operator"),
 	handle:     handled((*Server).writeTxnMarkers),

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/wire"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -64,5 +67,21 @@ func TestAbandonedChangesAreDropped(t *testing.T) {
 	}
 	if len(ts.serveAfterClose(t, kmsg.NewPtrMetadataRequest())) == 0 {
 		t.Error("a read-only request was dropped")
+	}
+}
+
+// A producer that has timed out sends its records again. With acks=0 it has just finished.
+func TestAnAbandonedProduceThatWaitedForItsQuotaIsNotWrittenTwice(t *testing.T) {
+	t.Parallel()
+	for acks, want := range map[int16]bool{0: true, 1: false} {
+		ts := newTestServer(t, nil)
+		ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 1000)
+		var appended atomic.Bool
+		ts.replicas.appending = func() { appended.Store(true) }
+		quota := ts.image().ClientQuota("ANONYMOUS", "c", fsm.ProducerByteRate)
+		ts.quotas.update(quota, func(b *quotaBucket) { b.used, b.pausedUntil = 11_000, b.at.Add(time.Second) })
+		if ts.serveAfterClose(t, produceKB(t, 1, acks)); appended.Load() != want {
+			t.Errorf("acks=%d: appended is %t", acks, !want)
+		}
 	}
 }

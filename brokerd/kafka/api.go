@@ -20,8 +20,6 @@ type api struct {
 	served wire.VersionRange
 	// carriesRecords raises the frame limit from SmallRequestBytesMax to RequestBytesMax.
 	carriesRecords bool
-	// largeFirst exempts the API from FirstRequestBytesMax.
-	largeFirst bool
 	// early APIs are served before [Server.Open].
 	early bool
 	// detached is set if the decoded request does not point into its frame, so the frame can be released before the

@@ -69,8 +69,8 @@ type conn struct {
 	watched chan struct{}
 	// polling is the context of long polls. It ends with the connection, or when shutdown begins.
 	polling context.Context //nolint:containedctx // it lives as long as the connection
-	// trusted is set after the first valid request. Stricter size and idle limits apply until then.
-	trusted bool
+	// produced is set by the first Produce request with a quota; see awaitQuotas.
+	produced bool
 	// resets is set while closing the connection sends a TCP reset; see resetOnClose.
 	resets bool
 	// reached is set once the client has sent more than bootstrap requests; see unreachableHint.
@@ -149,6 +149,7 @@ func (c *conn) serve(ctx context.Context) (err error) {
 		}
 		pause, err := c.serveOne(ctx, req)
 		if err != nil {
+			c.server.quotas.leavePause(c.usage.byteRate)
 			return err
 		}
 		c.throttle(ctx, pause)
@@ -172,7 +173,6 @@ func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error)
 	if err != nil {
 		return 0, err
 	}
-	c.trusted = true
 	if complete := c.complete; complete != nil {
 		c.complete, pipelined = nil, true
 		c.respondLater(func() error {
@@ -223,9 +223,7 @@ func (c *conn) read(ctx context.Context) (request, error) {
 	} else {
 		c.pipeline.drainTo(0)
 	}
-	if err := c.beginUsage(req, size); err != nil {
-		return request{}, err
-	}
+	c.beginUsage(req, size)
 	if req.frame, err = c.readFrame(ctx, req, size); err != nil {
 		c.cancelUsage()
 	}
@@ -254,11 +252,7 @@ func (c *conn) readHeader(size int) (_ wire.RequestHeader, remaining int, _ erro
 // readPrefix waits for a frame and reads its size and the fixed part of its header.
 func (c *conn) readPrefix() (int, wire.RequestHeader, error) {
 	limits := c.server.limits
-	idle := limits.IdleTimeout
-	if !c.trusted {
-		idle = limits.FirstRequestTimeout
-	}
-	if err := c.awaitRequest(idle); err != nil {
+	if err := c.awaitRequest(limits.IdleTimeout); err != nil {
 		return 0, wire.RequestHeader{}, err
 	}
 	size, err := wire.ReadSize(c.br, limits.RequestBytesMax)
@@ -266,7 +260,7 @@ func (c *conn) readPrefix() (int, wire.RequestHeader, error) {
 		return 0, wire.RequestHeader{}, readError(err)
 	}
 	if c.br.Buffered() < size {
-		if err := c.expectBytes(paceWindow); err != nil {
+		if err := c.expectBytes(clientTimeoutMax); err != nil {
 			return 0, wire.RequestHeader{}, err
 		}
 	}
@@ -317,21 +311,16 @@ func (c *conn) admit(req request, size int) error {
 	if err := c.admitSASL(req.header, size); err != nil {
 		return err
 	}
-	limits := c.server.limits
 	if isUnknownApiVersions(req.header) {
-		return wire.CheckSize(size, limits.FirstRequestBytesMax)
+		return wire.CheckSize(size, freeFrameBytes)
 	}
 	if req.api.api == nil || !req.api.served.Contains(req.header.Version) {
 		return &unsupportedError{c.withClientID(req.header, size)}
 	}
-	switch {
-	case req.api.carriesRecords:
+	if req.api.carriesRecords {
 		return nil // readPrefix has checked RequestBytesMax
-	case c.trusted || req.api.largeFirst:
-		return wire.CheckSize(size, limits.SmallRequestBytesMax)
-	default:
-		return wire.CheckSize(size, limits.FirstRequestBytesMax)
 	}
+	return wire.CheckSize(size, c.server.limits.SmallRequestBytesMax)
 }
 
 // withClientID adds the client id to the header of a rejected request, for the log. It uses only buffered bytes.

@@ -17,7 +17,10 @@ const (
 	frameGrowth, largeFrameGrowth = 16, 4
 	// freeFrameBytes is the largest request that bypasses the budget, so that small requests never wait for large ones.
 	freeFrameBytes = wire.FirstChunkBytes
-	// A peer must transfer paceBytes, or the rest of the frame, within each paceWindow.
+	// clientTimeoutMax is the longest default request timeout of the common clients (librdkafka). A client has this long for
+	// each paceBytes of a request, so a slow link that works with Kafka works here.
+	clientTimeoutMax = time.Minute
+	// While others wait for memory, a peer must read paceBytes of a response within each paceWindow.
 	paceWindow = 10 * time.Second
 	paceBytes  = slowestBytesPerSecond * int(paceWindow/time.Second)
 	// A large frame may fall behind the minimum speed by at most slackMax while other frames wait for memory. A frame
@@ -49,7 +52,8 @@ type slowFrameError struct {
 
 // Error implements error.
 func (e *slowFrameError) Error() string {
-	return fmt.Sprintf("request stalled after %d of %d bytes; the minimum speed is %d bytes per second", e.arrived, e.size, slowestBytesPerSecond)
+	return fmt.Sprintf("request stalled after %d of %d bytes; the minimum speed is %d KiB a minute, or %d KiB a second while memory is low",
+		e.arrived, e.size, paceBytes>>10, slowestBytesPerSecond>>10)
 }
 
 func (f *frame) openLease() *lease {
@@ -143,7 +147,7 @@ func (c *conn) extend(ctx context.Context, f *frame, size int) error {
 // acquireBudget acquires n more bytes for a frame, waiting at most TransferTimeout. It first waits for more data from
 // the client, so that stalled clients time out in parallel instead of queuing for the budget.
 func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) error {
-	err := c.readPaced(f, size, paceWindow, func() (bool, error) {
+	err := c.readPaced(f, size, clientTimeoutMax, func() (bool, error) {
 		_, err := c.br.Peek(1)
 		return err == nil, err
 	})
@@ -160,7 +164,7 @@ func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) e
 // deadline, if not zero, limits the whole frame.
 func (c *conn) readPiece(f *frame, size int, deadline time.Time) error {
 	end := min(size, cap(f.bytes), len(f.bytes)+paceBytes)
-	within := paceWindow
+	within := clientTimeoutMax
 	if !deadline.IsZero() {
 		within = min(within, time.Until(deadline))
 	}
@@ -178,7 +182,7 @@ func (c *conn) readPiece(f *frame, size int, deadline time.Time) error {
 
 // readPaced calls read until it reports done or the time is up. It gives up earlier if the frame has used up its slack
 // while other frames wait for the budget. Otherwise each stalled client in the queue would hold memory for a whole
-// paceWindow, and a few hundred of them would block all large requests.
+// minute, and a few hundred of them would block all large requests.
 func (c *conn) readPaced(f *frame, size int, within time.Duration, read func() (done bool, err error)) error {
 	for within > 0 {
 		wait, begun, before := within, time.Now(), len(f.bytes)

@@ -73,7 +73,7 @@ func TestAnnouncedBytesUseNoBudget(t *testing.T) {
 // other clients must not wait.
 func TestSilentAndSlowConnectionsDoNotDelayOthers(t *testing.T) {
 	const perKind, mostHeld = 200, 160 << 20
-	joining := rawRequest(11, 5, 1, "x", make([]byte, 60<<10)) // small enough to be a first request
+	joining := rawRequest(11, 5, 1, "x", make([]byte, 60<<10)) // small enough to bypass the budget
 	begun := map[string][]byte{
 		"nothing":         nil,
 		"half a size":     {0, 0},
@@ -96,7 +96,7 @@ func TestSilentAndSlowConnectionsDoNotDelayOthers(t *testing.T) {
 			t.Errorf("%d connections hold %d MiB", len(begun)*perKind, held>>20)
 		}
 		ts.servesLargeRequests(t)
-		time.Sleep(2 * time.Minute)
+		time.Sleep(11 * time.Minute) // connections.max.idle.ms
 		if held := heapInUse() - before; held > 4<<20 {
 			t.Errorf("%d MiB are still held", held>>20)
 		}
@@ -109,13 +109,13 @@ func TestSlowRequestIsEnded(t *testing.T) {
 		ts := newTestServer(t, nil)
 		c := ts.promise(t, 20<<20)
 		begun := time.Now()
-		for time.Since(begun) < time.Minute { // half the minimum speed
-			if _, err := c.Write(make([]byte, slowestBytesPerSecond/2)); err != nil {
+		for time.Since(begun) < 5*time.Minute { // half the minimum speed
+			if _, err := c.Write(make([]byte, paceBytes/120)); err != nil {
 				break
 			}
 			time.Sleep(time.Second)
 		}
-		if held := time.Since(begun); held > 2*paceWindow {
+		if held := time.Since(begun); held > 2*clientTimeoutMax {
 			t.Fatalf("a slow request was read for %s", held)
 		}
 		synctest.Wait()
@@ -132,7 +132,7 @@ func TestSteadySlowClientIsServed(t *testing.T) {
 		req.SetVersion(9)
 		c, bytes := ts.pipe("PLAINTEXT"), wire.FormatRequest(req, "c", 1)
 		for len(bytes) > 0 {
-			n := min(len(bytes), slowestBytesPerSecond*5/4)
+			n := min(len(bytes), 20<<10) // 52 s in all, which librdkafka allows
 			if _, err := c.Write(bytes[:n]); err != nil {
 				t.Fatal(err)
 			}

@@ -32,8 +32,6 @@ type Limits struct {
 	RequestBytesMax int
 	// SmallRequestBytesMax caps all other requests, which can grow a hundredfold when decoded. Default 4 MiB.
 	SmallRequestBytesMax int
-	// FirstRequestBytesMax caps the first request of a connection, unless it is a Produce or Fetch. Default 64 KiB.
-	FirstRequestBytesMax int
 	// InFlightBytesMax bounds the memory of all large requests, encoded and decoded (queued.max.request.bytes).
 	// Connections stop reading while it is exhausted. Default 256 MiB.
 	InFlightBytesMax int64
@@ -47,11 +45,9 @@ type Limits struct {
 	SendBufferBytes int
 	// IdleTimeout closes a connection that sends nothing (Kafka's connections.max.idle.ms). Negative means never. Default 10 minutes.
 	IdleTimeout time.Duration
-	// FirstRequestTimeout replaces IdleTimeout until a connection has sent a valid request. It also bounds the TLS
-	// handshake and the SASL login together. Default 30 s.
-	FirstRequestTimeout time.Duration
-	// TransferTimeout is the base time for transferring a frame; see transferTime. It also bounds the wait for memory.
-	// Default 30 s.
+	// AuthenticationTimeout bounds the TLS handshake and the SASL login together. Default 30 s.
+	AuthenticationTimeout time.Duration
+	// TransferTimeout bounds the wait for memory, and the transfer of a frame that exceeds its budget. Default 30 s.
 	TransferTimeout time.Duration
 }
 
@@ -80,7 +76,7 @@ func (l Limits) itemsMax() int {
 	return int(requestItemsMax * int64(min(l.SmallRequestBytesMax, smallRequestBytesMax)) / smallRequestBytesMax)
 }
 
-// slowestBytesPerSecond is the minimum transfer speed for large frames.
+// slowestBytesPerSecond is the minimum speed of a large frame while other frames wait for memory.
 const slowestBytesPerSecond = 64 << 10
 
 func (l Limits) withDefaults() Limits {
@@ -90,12 +86,11 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.QuotaBurst, 10*time.Second)
 	setDefault(&l.RequestBytesMax, 100<<20)
 	setDefault(&l.SmallRequestBytesMax, smallRequestBytesMax)
-	setDefault(&l.FirstRequestBytesMax, 64<<10)
 	setDefault(&l.InFlightBytesMax, 256<<20)
 	setDefault(&l.AnswerBytesMax, 256<<20)
 	setDefault(&l.FetchBytesMax, FetchBytesMax)
 	setDefault(&l.IdleTimeout, 10*time.Minute)
-	setDefault(&l.FirstRequestTimeout, 30*time.Second)
+	setDefault(&l.AuthenticationTimeout, 30*time.Second)
 	setDefault(&l.TransferTimeout, 30*time.Second)
 	return l
 }
@@ -107,7 +102,7 @@ func setDefault[T comparable](v *T, def T) {
 	}
 }
 
-// transferTime returns the time allowed for a frame: TransferTimeout plus one second per 64 KiB.
-func (l Limits) transferTime(size int) time.Duration {
-	return l.TransferTimeout + time.Duration(size/slowestBytesPerSecond)*time.Second
+// transferTime returns the time allowed for a response: clientTimeoutMax plus one second per 64 KiB.
+func transferTime(size int) time.Duration {
+	return clientTimeoutMax + time.Duration(size/slowestBytesPerSecond)*time.Second
 }

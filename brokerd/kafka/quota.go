@@ -18,30 +18,28 @@ const (
 	byteThrottleMax = 10 * time.Minute
 	// timeDebtMax is the same bound for request_percentage. It is shorter, because a stalled disk counts as work too.
 	timeDebtMax = time.Minute
-	// quotaWaitMax bounds the wait of a request for its quota. It is below the request timeout of clients, 30 s. Otherwise
-	// the queue would fill with requests that their clients have given up and sent again.
-	quotaWaitMax = 20 * time.Second
 )
 
 // quotaUsage is what the current request of a connection counts against its client's quotas.
 type quotaUsage struct {
 	// byteRate is the producer or consumer quota, and timeShare is request_percentage. Each is zero if the client has none.
 	byteRate, timeShare fsm.Quota
-	// reservedBytes and reservedTime were recorded before the request was read.
-	reservedBytes, reservedTime float64
+	// reservedBytes were recorded before the request was read.
+	reservedBytes float64
+	// delayed is set if the request has waited for the pause of another connection.
+	delayed bool
 	// work is the time spent on the request, without its waits.
 	work time.Duration
 }
 
-// beginUsage looks up the quotas for a request of size bytes, and waits until they allow it (ADR 0090). Brokers have none,
-// and neither has a client that is still logging in.
-//
-// The pause after a response is not enough, because a client can continue on another connection.
-func (c *conn) beginUsage(req request, size int) error {
+// beginUsage looks up the quotas for a request of size bytes, and waits if they require it. Brokers have none, and neither
+// has a client that is still logging in.
+func (c *conn) beginUsage(req request, size int) {
 	c.usage = quotaUsage{}
 	s, u, key := c.server, &c.usage, kmsg.Key(req.header.Key)
-	if c.isBroker || !s.isOpen() || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate || key == kmsg.ApiVersions && (!c.trusted || c.authenticationTimer != nil) {
-		return nil
+	opening := key == kmsg.ApiVersions && (req.sequence == 1 || c.authenticationTimer != nil)
+	if c.isBroker || !s.isOpen() || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate || opening {
+		return
 	}
 	img, clientID := s.config.Image(), req.header.ClientID
 	_, user, _ := strings.Cut(c.principal, ":")
@@ -53,51 +51,39 @@ func (c *conn) beginUsage(req request, size int) error {
 		u.byteRate = img.ClientQuota(user, clientID, fsm.ConsumerByteRate)
 	}
 	if u.timeShare.Value == 0 && u.byteRate.Key != fsm.ProducerByteRate || c.isFollower(req.header) {
-		return nil
+		return
 	}
 	if c.isTransactionPeer(req.header) {
 		c.usage = quotaUsage{}
-		return nil
+		return
 	}
-	return c.awaitQuotas(key, size)
+	c.awaitQuotas(key, size)
 }
 
-// awaitQuotas reserves a request's bytes and its expected time, and waits for its turn. If the turn is more than
-// quotaWaitMax away, it waits that long and returns an error. The client then connects again and retries.
-func (c *conn) awaitQuotas(key kmsg.Key, size int) error {
+// awaitQuotas keeps a client from avoiding its pause by connecting again (ADR 0090). It never refuses a request, because
+// records with acks=0 would be lost.
+func (c *conn) awaitQuotas(key kmsg.Key, size int) {
 	s, u := c.server, &c.usage
-	var forTime, forBytes time.Duration
-	u.reservedTime, forTime = s.quotas.reserve(u.timeShare, s.quotas.expected(u.timeShare), timeDebtMax)
-	if key == kmsg.Heartbeat { // a longer wait could remove the member from its group
-		forTime = min(forTime, s.limits.QuotaWindow)
+	quota, wait := u.timeShare, min(s.quotas.aboveCeiling(u.timeShare), s.limits.QuotaWindow)
+	if key == kmsg.Produce && !c.produced {
+		c.produced = true
+		if rest := s.quotas.unfinishedPause(u.byteRate); rest > wait {
+			quota, wait, u.delayed = u.byteRate, rest, true
+		}
+	}
+	if wait > 0 {
+		s.countThrottle(quota, wait)
+		s.pause(wait)
 	}
 	if key == kmsg.Produce {
-		u.reservedBytes, forBytes = s.quotas.reserve(u.byteRate, float64(size), byteThrottleMax)
+		u.reservedBytes = float64(size)
+		s.quotas.record(u.byteRate, u.reservedBytes, byteThrottleMax)
 	}
-	quota, wait := u.byteRate, max(forBytes, forTime)
-	if forTime > forBytes {
-		quota = u.timeShare
-	}
-	if wait == 0 {
-		return nil
-	}
-	s.countThrottle(quota, min(wait, quotaWaitMax))
-	if wait <= quotaWaitMax {
-		s.pause(wait)
-		return nil
-	}
-	c.cancelUsage()
-	s.throttleLog.Warn("connection closed: its request would wait too long for the quota", "quota", quota.Key, "limit", quota.Value,
-		"entity", fmt.Sprintf("%.200s", quota.Entity), "wait", wait, "fix", "raise the quota, or use fewer connections or smaller requests")
-	s.pause(quotaWaitMax)
-	return errGone
 }
 
-// cancelUsage returns the reservations of a request that is not handled.
+// cancelUsage returns the bytes of a request that is not handled.
 func (c *conn) cancelUsage() {
-	u := c.usage
-	c.server.quotas.record(u.byteRate, -u.reservedBytes, byteThrottleMax)
-	c.server.quotas.record(u.timeShare, -u.reservedTime, timeDebtMax)
+	c.server.quotas.record(c.usage.byteRate, -c.usage.reservedBytes, byteThrottleMax)
 	c.usage = quotaUsage{}
 }
 
@@ -177,7 +163,7 @@ func (c *conn) endUsage(resp kmsg.Response) time.Duration {
 		forBytes = s.quotas.record(u.byteRate, 0, byteThrottleMax)
 	}
 	// One window at most, as in Kafka. A longer pause could delay a heartbeat until the member is removed from its group.
-	forTime := min(s.quotas.complete(u.timeShare, u.reservedTime, 100*max(u.work, 0).Seconds(), timeDebtMax), s.limits.QuotaWindow)
+	forTime := min(s.quotas.record(u.timeShare, 100*max(u.work, 0).Seconds(), timeDebtMax), s.limits.QuotaWindow)
 	pause := max(forBytes, forTime)
 	if other := throttleTime(resp); other >= pause {
 		return other // set by the controller, for controller_mutation_rate
@@ -237,6 +223,7 @@ func (c *conn) throttle(ctx context.Context, pause time.Duration) {
 	select {
 	case <-timer.C:
 	case <-ctx.Done():
+		c.server.quotas.leavePause(c.usage.byteRate)
 	case <-c.server.draining.Done():
 	}
 }

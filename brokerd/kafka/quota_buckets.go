@@ -15,15 +15,14 @@ const (
 	// evictionSamples is the number of buckets that are compared to choose one for eviction.
 	evictionSamples = 16
 	// ceilingBursts is the ceiling of a bucket, in bursts. Between the two, a client sees throttle times and its requests
-	// do not wait. With the default burst, 30 s allow at most 1.45 times the quota.
+	// do not wait. With the default burst, 30 s allow a consumer at most 1.45 times the quota.
 	ceilingBursts = 4.0 / 3
 )
 
 // quotaBuckets tracks the usage of quotas with one token bucket each. It is safe for concurrent use.
 //
 // Usage above the burst becomes a throttle time. With 1 MB/s and a burst of 10 s, a client that sends 13 MB at once must
-// pause for 3 s. Kafka's windowed average gives the same result (ADR 0073). Usage above the ceiling has to wait before it
-// happens; see reserve.
+// pause for 3 s. Kafka's windowed average gives the same result (ADR 0073).
 type quotaBuckets struct {
 	// burst is how much unused quota a client can save up.
 	burst time.Duration
@@ -38,8 +37,8 @@ type quotaBuckets struct {
 type quotaBucket struct {
 	used, rate float64
 	at         time.Time
-	// last is the usage of the latest request that was passed to complete.
-	last float64
+	// pausedUntil is the end of the last pause that a connection has left early.
+	pausedUntil time.Time
 }
 
 func newQuotaBuckets(burst time.Duration) *quotaBuckets {
@@ -96,8 +95,8 @@ func (t *quotaBuckets) record(q fsm.Quota, amount float64, waitMax time.Duration
 	return wait
 }
 
-// reserveWithinBurst is like reserve, but records nothing if the usage is above the burst already. So the wait is at most
-// the burst.
+// reserveWithinBurst records amount, and returns the time until it fits below the ceiling. It records nothing if the usage
+// is above the burst already, so the wait is at most the burst.
 func (t *quotaBuckets) reserveWithinBurst(q fsm.Quota, amount float64, waitMax time.Duration) (wait time.Duration, recorded bool) {
 	t.update(q, func(b *quotaBucket) {
 		if recorded = amount == 0 || t.add(b, 0, waitMax) == 0; recorded && amount > 0 {
@@ -113,34 +112,27 @@ func (t *quotaBuckets) untilFits(b *quotaBucket, amount float64) time.Duration {
 	return b.until(max(0, t.ceiling(b)-amount))
 }
 
-// reserve records amount before the work, and returns the time until it fits. Each call sees the earlier reservations,
-// so callers proceed in order. Nothing is reserved if the wait is longer than quotaWaitMax.
-func (t *quotaBuckets) reserve(q fsm.Quota, amount float64, waitMax time.Duration) (reserved float64, wait time.Duration) {
-	t.update(q, func(b *quotaBucket) {
-		if wait = t.untilFits(b, amount); wait <= quotaWaitMax {
-			reserved = amount
-			t.add(b, amount, waitMax)
-		}
-	})
-	return reserved, wait
+// aboveCeiling returns the time until the usage of q has fallen to the ceiling.
+func (t *quotaBuckets) aboveCeiling(q fsm.Quota) (wait time.Duration) {
+	t.update(q, func(b *quotaBucket) { wait = t.untilFits(b, 0) })
+	return wait
+}
+
+// leavePause records that a connection has ended before its pause for q was over.
+func (t *quotaBuckets) leavePause(q fsm.Quota) {
+	t.update(q, func(b *quotaBucket) { b.pausedUntil = b.at.Add(t.add(b, 0, byteThrottleMax)) })
+}
+
+// unfinishedPause returns the rest of that pause. It is shorter if the quota was raised meanwhile.
+func (t *quotaBuckets) unfinishedPause(q fsm.Quota) (rest time.Duration) {
+	t.update(q, func(b *quotaBucket) { rest = min(max(b.pausedUntil.Sub(b.at), 0), t.add(b, 0, byteThrottleMax)) })
+	return rest
 }
 
 // available returns how much of q one request may use now: at most the burst, and nothing above the ceiling.
 func (t *quotaBuckets) available(q fsm.Quota) (amount float64) {
 	t.update(q, func(b *quotaBucket) { amount = min(b.rate*t.burst.Seconds(), max(0, t.ceiling(b)-b.used)) })
 	return amount
-}
-
-// expected returns the amount to reserve for a request whose usage is unknown: that of the previous one.
-func (t *quotaBuckets) expected(q fsm.Quota) (amount float64) {
-	t.update(q, func(b *quotaBucket) { amount = min(b.last, b.rate*t.burst.Seconds()) })
-	return amount
-}
-
-// complete replaces a reserved amount with the actual one, and returns the throttle time.
-func (t *quotaBuckets) complete(q fsm.Quota, reserved, actual float64, waitMax time.Duration) (wait time.Duration) {
-	t.update(q, func(b *quotaBucket) { b.last, wait = actual, t.add(b, actual-reserved, waitMax) })
-	return wait
 }
 
 // evict removes the least used of a few random buckets. A flood of new client ids therefore does not reset the usage

@@ -122,6 +122,9 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 		},
 	} {
 		for _, clients := range []int{1, 40} {
+			if name == "request time" && clients > 1 {
+				continue // as in Kafka, a pause has at most a second, so only the connection limits bound many clients
+			}
 			synctest.Test(t, func(t *testing.T) {
 				ts := newTestServer(t, nil)
 				var used atomic.Int64
@@ -130,7 +133,9 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 						used.Add(int64(recordBytes(fetched)))
 					}
 				})
-				if times := float64(used.Load()) / 3_000_000; times > 1.5 || times == 0 || times < 0.9 && clients == 1 {
+				// Clients that keep their connections get this too: one request each.
+				each := map[string]int64{"produce": 500_000, "produce nearly a burst with acks=0": 950_000}[name]
+				if times := float64(used.Load()) / 3_000_000; used.Load() > max(4_500_000, 4_000_000+each*int64(clients)) || times == 0 || times < 0.9 && clients == 1 {
 					t.Errorf("%s: %d clients got %.2f times the quota", name, clients, times)
 				}
 			})
@@ -138,8 +143,8 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 	}
 }
 
-// A request or a record batch cannot be split. Only one that exceeds 15 s of the quota lets a client get more than 1.5
-// times its quota, and then by no more than its own size.
+// A request or a record batch cannot be split. Only one that exceeds 15 s of the quota lets a consumer get more than 1.5
+// times its quota, and then by no more than its own size. As in Kafka, a producer pauses after its request, not before.
 func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
 	const rate = 10_000
 	for _, kB := range []int{35, 95, 125, 149, 250, 1000} {
@@ -160,7 +165,8 @@ func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
 						batches.Add(1)
 					}
 				})
-				if got, most := int(batches.Load())*1000*kB, 30*rate+max(15*rate, 1000*kB); got < 30*rate*9/10 || got > most {
+				most := map[string]int{fsm.ProducerByteRate: 40*rate + 1000*kB, fsm.ConsumerByteRate: 30*rate + max(15*rate, 1000*kB)}[key]
+				if got := int(batches.Load()) * 1000 * kB; got < 30*rate*9/10 || got > most {
 					t.Errorf("%s with batches of %d kB: %d bytes in 30 s, want at least 90 %% of the quota and at most %d", key, kB, got, most)
 				}
 			})
@@ -168,26 +174,46 @@ func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
 	}
 }
 
-func TestARequestThatWaitsForItsQuotaHoldsNoMemory(t *testing.T) {
+// A request that waits can time out, and is then lost or written twice.
+func TestProducersThatShareAQuotaAreServedAtOnce(t *testing.T) {
+	for _, acks := range []int16{0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			ts := newTestServer(t, nil)
+			ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 10_000)
+			var appended atomic.Int64
+			ts.replicas.appending = func() { appended.Add(1) }
+			raw := wire.FormatRequest(produceKB(t, 50, acks), "c", 1)
+			for range 12 {
+				c := ts.pipe("PLAINTEXT")
+				defer c.Close()
+				go func() { _, _ = c.Write(raw) }() // the count below shows a failure
+			}
+			if synctest.Wait(); appended.Load() != 12 {
+				t.Errorf("acks=%d: %d of 12 batches were appended", acks, appended.Load())
+			}
+		})
+	}
+}
+
+func TestANewConnectionFinishesThePauseAndHoldsNoMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
 		ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 10_000)
-		ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 150, 1), 9)
-		begun, results := time.Now(), make(chan error)
-		for range 2 {
-			go func() {
-				_, err := ts.conn(t).Request(t.Context(), produceKB(t, 150, 1))
-				results <- err
-			}()
+		first, begun, result := ts.conn(t), time.Now(), make(chan error)
+		if _, err := first.Request(t.Context(), produceKB(t, 350, 1)); err != nil {
+			t.Fatal(err)
 		}
+		first.Close()
+		time.Sleep(time.Second)
+		go func() {
+			_, err := ts.conn(t).Request(t.Context(), produceKB(t, 150, 1))
+			result <- err
+		}()
 		if synctest.Wait(); ts.Stats().InFlightBytes != 0 {
-			t.Errorf("waiting requests hold %d bytes", ts.Stats().InFlightBytes)
+			t.Errorf("the waiting request holds %d bytes", ts.Stats().InFlightBytes)
 		}
-		if err := <-results; err != nil || time.Since(begun).Truncate(time.Second) != 15*time.Second {
-			t.Errorf("the next request got %v after %s, want success after 15 s", err, time.Since(begun))
-		}
-		if err := <-results; err == nil || time.Since(begun) != quotaWaitMax {
-			t.Errorf("a request whose turn is 30 s away got %v after %s, want a closed connection after %s", err, time.Since(begun), quotaWaitMax)
+		if err := <-result; err != nil || time.Since(begun).Truncate(time.Second) != 25*time.Second {
+			t.Errorf("got %v after %s, want success after 25 s", err, time.Since(begun))
 		}
 	})
 }

@@ -94,7 +94,7 @@ func (c *conn) checkLoginItems(items int) error {
 // runs the exchange, whose messages then are frames without a Kafka header.
 func (c *conn) continueSASL(ctx context.Context) error {
 	for c.sasl.bare && c.sasl.exchange != nil {
-		if err := c.expectBytes(c.server.limits.FirstRequestTimeout); err != nil {
+		if err := c.expectBytes(c.server.limits.AuthenticationTimeout); err != nil {
 			return err
 		}
 		message, err := wire.ReadFrame(c.br, c.security.SASLBytesMax)
@@ -118,7 +118,7 @@ func (c *conn) continueSASL(ctx context.Context) error {
 // *authenticationError only if the client is at fault. For the same reason, stepSASL waits until the metadata is current.
 func (c *conn) stepSASL(ctx context.Context, message []byte) ([]byte, error) {
 	s := c.server
-	ctx, cancel := context.WithTimeout(ctx, s.limits.FirstRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.limits.AuthenticationTimeout)
 	defer cancel()
 	if err := s.awaitOpen(ctx); err != nil {
 		return nil, err

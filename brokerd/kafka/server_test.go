@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -36,40 +37,33 @@ func frameOf(size uint32, b ...byte) []byte {
 
 // Each invalid input closes one connection and logs one line.
 func TestHostileBytesEndTheirConnection(t *testing.T) {
-	const trusted = true
 	tests := map[string]struct {
-		bytes   []byte
-		trusted bool
-		line    string
+		bytes []byte
+		line  string
 	}{
-		"2 GiB":                        {frameOf(1<<31 - 1), false, "bad frame size: client=pipe size=2147483647 limit=104857600"},
-		"negative":                     {frameOf(1<<32 - 1), false, "bad frame size: client=pipe size=-1"},
-		"above the cap":                {frameOf(100<<20 + 1), false, "bad frame size"},
-		"http":                         {[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), false, "the client uses HTTP"},
-		"tls":                          {[]byte{0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc}, false, "the client uses TLS"},
-		"too short for a header":       {frameOf(4, 0, 18, 0, 0), false, "malformed request"},
-		"empty":                        {frameOf(0), false, "malformed request"},
-		"unknown key":                  {rawRequest(999, 0, 1, "some-client", nil), false, `API or version is not supported: client=pipe client_id=some-client key=999 version=0`},
-		"negative key":                 {rawRequest(-5, 0, 1, "c", nil), false, "API or version is not supported"},
-		"unsupported version":          {rawRequest(3, 14, 1, "some-client", nil), false, `client_id=some-client key=3 version=14`},
-		"negative version":             {rawRequest(3, -1, 1, "c", nil), false, "API or version is not supported"},
-		"client id beyond the frame":   {frameOf(10, 0, 3, 0, 1, 0, 0, 0, 1, 0x7f, 0xff), false, "malformed request"},
-		"body cut short":               {rawRequest(3, 1, 1, "c", []byte{0, 0, 0, 9}), false, "malformed request"},
-		"four billion topics":          {rawRequest(3, 9, 1, "c", []byte{0, 0xff, 0xff, 0xff, 0xff, 0x0f}), false, "malformed request"},
-		"large before the first":       {frameOf(64<<10+1, 0, 3, 0, 1, 0, 0, 0, 1), false, "bad frame size: client=pipe size=65537 limit=65536"},
-		"large metadata":               {frameOf(4<<20+1, 0, 3, 0, 1, 0, 0, 0, 1), trusted, "bad frame size: client=pipe size=4194305 limit=4194304"},
-		"large unknown ApiVersions":    {frameOf(64<<10+1, 0, 18, 0, 99, 0, 0, 0, 1), trusted, "bad frame size"},
-		"four billion header tags":     {rawRequest(18, 3, 1, "c", []byte{0xff, 0xff, 0xff, 0xff, 0x0f}), false, "malformed request"},
-		"four billion ApiVersion tags": {rawRequest(18, 3, 1, "c", []byte{0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f}), false, "malformed request"},
+		"2 GiB":                        {frameOf(1<<31 - 1), "bad frame size: client=pipe size=2147483647 limit=104857600"},
+		"negative":                     {frameOf(1<<32 - 1), "bad frame size: client=pipe size=-1"},
+		"above the cap":                {frameOf(100<<20 + 1), "bad frame size"},
+		"http":                         {[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), "the client uses HTTP"},
+		"tls":                          {[]byte{0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc}, "the client uses TLS"},
+		"too short for a header":       {frameOf(4, 0, 18, 0, 0), "malformed request"},
+		"empty":                        {frameOf(0), "malformed request"},
+		"unknown key":                  {rawRequest(999, 0, 1, "some-client", nil), `API or version is not supported: client=pipe client_id=some-client key=999 version=0`},
+		"negative key":                 {rawRequest(-5, 0, 1, "c", nil), "API or version is not supported"},
+		"unsupported version":          {rawRequest(3, 14, 1, "some-client", nil), `client_id=some-client key=3 version=14`},
+		"negative version":             {rawRequest(3, -1, 1, "c", nil), "API or version is not supported"},
+		"client id beyond the frame":   {frameOf(10, 0, 3, 0, 1, 0, 0, 0, 1, 0x7f, 0xff), "malformed request"},
+		"body cut short":               {rawRequest(3, 1, 1, "c", []byte{0, 0, 0, 9}), "malformed request"},
+		"four billion topics":          {rawRequest(3, 9, 1, "c", []byte{0, 0xff, 0xff, 0xff, 0xff, 0x0f}), "malformed request"},
+		"large metadata":               {frameOf(4<<20+1, 0, 3, 0, 1, 0, 0, 0, 1), "bad frame size: client=pipe size=4194305 limit=4194304"},
+		"large unknown ApiVersions":    {frameOf(64<<10+1, 0, 18, 0, 99, 0, 0, 0, 1), "bad frame size"},
+		"four billion header tags":     {rawRequest(18, 3, 1, "c", []byte{0xff, 0xff, 0xff, 0xff, 0x0f}), "malformed request"},
+		"four billion ApiVersion tags": {rawRequest(18, 3, 1, "c", []byte{0, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f}), "malformed request"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			ts := newTestServer(t, nil)
 			c := ts.pipe("PLAINTEXT")
-			if tt.trusted {
-				writeRaw(t, c, 18, 0, 1, "c", nil)
-				readRaw(t, c, kmsg.NewPtrApiVersionsResponse(), 1)
-			}
 			_, _ = c.Write(tt.bytes) // the server may close before it has read all of it
 			want := map[string][]byte{"tls": handshakeFailureAlert}[name]
 			if b, err := io.ReadAll(c); string(b) != string(want) || err != nil {
@@ -82,6 +76,19 @@ func TestHostileBytesEndTheirConnection(t *testing.T) {
 			isAlive(t, ts)
 		})
 	}
+}
+
+// kafkajs and sarama do not begin each connection with ApiVersions, and may open one long before they use it.
+func TestTheFirstRequestMayBeLateAndLarge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestServer(t, nil).conn(t)
+		time.Sleep(9 * time.Minute)
+		req := metadataFor(slices.Repeat([]string{strings.Repeat("t", 200)}, 1000)...)
+		req.SetVersion(6)
+		if _, err := c.Request(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // Followers skip ApiVersions, so their first request can be large.
@@ -127,14 +134,14 @@ func TestSilentPeersAreClosed(t *testing.T) {
 		bytes []byte
 		want  time.Duration
 	}{
-		"says nothing":            {false, nil, 30 * time.Second},
+		"says nothing":            {false, nil, 10 * time.Minute},
 		"says nothing more":       {true, nil, 10 * time.Minute},
-		"half a size":             {false, []byte{0, 0}, 30 * time.Second},
-		"size without a header":   {true, frameOf(100), 10 * time.Second},
-		"half a frame":            {true, rawRequest(3, 1, 1, "c", make([]byte, 100))[:50], 10 * time.Second},
-		"half a large frame":      {true, large[:1<<19], 10 * time.Second},
-		"all but one of a MiB":    {true, large[:len(large)-1], 10 * time.Second},
-		"promises a lot of bytes": {true, append(frameOf(64<<20), large[4:70_000]...), 10 * time.Second},
+		"half a size":             {false, []byte{0, 0}, 10 * time.Minute},
+		"size without a header":   {true, frameOf(100), time.Minute},
+		"half a frame":            {true, rawRequest(3, 1, 1, "c", make([]byte, 100))[:50], time.Minute},
+		"half a large frame":      {true, large[:1<<19], time.Minute},
+		"all but one of a MiB":    {true, large[:len(large)-1], time.Minute},
+		"promises a lot of bytes": {true, append(frameOf(64<<20), large[4:70_000]...), time.Minute},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -176,7 +183,7 @@ func TestSlowLoris(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 		}
-		if got := time.Since(start); got > 2*time.Minute {
+		if got := time.Since(start); got > 3*time.Minute { // a minute each for the header and the body
 			t.Fatalf("held for %s", got)
 		}
 	})
@@ -190,7 +197,7 @@ func TestPeerThatDoesNotReadIsClosed(t *testing.T) {
 		writeRaw(t, c, 18, 0, 1, "c", nil)
 		start := time.Now()
 		ts.waitForConns(t, 0)
-		if got := time.Since(start); got < 30*time.Second || got > 31*time.Second { // polled once per second
+		if got := time.Since(start); got < time.Minute || got > 61*time.Second { // polled once per second
 			t.Fatalf("held for %s", got)
 		}
 	})
