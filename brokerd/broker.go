@@ -22,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/brokerd/txn"
@@ -37,6 +38,8 @@ import (
 type Broker struct {
 	cfg    Config
 	logger hclog.Logger
+	// refusals also receives the warnings and errors of logger.
+	refusals *refusal.List
 	// incarnation is a random id that identifies this process.
 	incarnation fsm.UUID
 	// previousEpoch is the broker epoch of the last process if it stopped cleanly, else -1.
@@ -118,7 +121,9 @@ func Open(cfg Config) (_ *Broker, err error) {
 		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], MetadataName)
 	}
 	cfg.logMemory()
-	b := &Broker{cfg: cfg, logger: cfg.Logger, incarnation: fsm.RandomUUID(rand.Reader), killed: make(chan struct{}), identityWriter: make(chan struct{}, 1)}
+	logger := refusal.Watch(cfg.Logger)
+	cfg.Logger = logger
+	b := &Broker{cfg: cfg, logger: logger, refusals: logger.List, incarnation: fsm.RandomUUID(rand.Reader), killed: make(chan struct{}), identityWriter: make(chan struct{}, 1)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, b.release())

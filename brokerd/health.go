@@ -19,6 +19,8 @@ const (
 	// healthInterval is the time between two health reports. It is short, so that `skiff doctor` sees a fault long before
 	// the ISR shrinks.
 	healthInterval = 2 * time.Second
+	// healthPause is the least time between two reports. A new refusal is reported early.
+	healthPause = 250 * time.Millisecond
 	// healthItemsMax and healthTextBytesMax limit the lists and the errors in a report (I20).
 	healthItemsMax     = 16
 	healthTextBytesMax = 400
@@ -27,7 +29,13 @@ const (
 // reportHealth sends the health report to all quorum nodes until ctx is done (ADR 0087).
 func (b *Broker) reportHealth(ctx context.Context) {
 	var progress catchUp
-	for sleep.For(ctx, healthInterval) {
+	for sleep.For(ctx, healthPause) {
+		select {
+		case <-time.After(healthInterval - healthPause):
+		case <-b.refusals.Began():
+		case <-ctx.Done():
+			return
+		}
 		if img := b.metadata.Image(); img != nil {
 			progress.update(img, b.cfg.NodeID, b.replicas.Lag, time.Now())
 			h := b.health(img)
@@ -68,7 +76,7 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 		Connections: int32(stats.Connections), RecordsIn: stats.Traffic.MessagesIn, BytesIn: stats.Traffic.BytesIn,
 		BytesOut: stats.Traffic.BytesOut, ReplicationBytesOut: stats.Traffic.ReplicationBytesOut,
 	}
-	h.MissingInternalTopics = b.server.MissingInternalTopics(img)
+	h.Refusals = b.refusals.Report(b.refusingStates(img)...)
 	addGivenUp(h, b.replicas.GivenUp())
 	b.addTransactions(h)
 	if cause := b.exitError.Load(); cause != nil {
@@ -134,10 +142,16 @@ func shorten(h *quorumv1.BrokerHealth) *quorumv1.BrokerHealth {
 	for _, t := range h.GivenUp {
 		t.Path = strings.ToValidUTF8(t.GetPath(), "?")
 	}
+	// Clients can cause refusals, so these must not take the space of the other lists.
+	for size, i := 0, 0; i < len(h.Refusals); i++ {
+		if size += proto.Size(h.Refusals[i]); size > client.HealthBytesMax/2 {
+			h.Refusals, h.RefusalsOmitted = h.Refusals[:i], int32(len(h.Refusals)-i)
+		}
+	}
 	for n := healthItemsMax; ; n /= 2 {
 		h.FetchFailures, h.GivenUp, h.FailedReplicas = atMost(h.FetchFailures, n), atMost(h.GivenUp, n), atMost(h.FailedReplicas, n)
 		h.Directories, h.Certificates = atMost(h.Directories, 4*n), atMost(h.Certificates, n)
-		h.OldTransactions, h.BlockedTransactionalIds = atMost(h.OldTransactions, n), atMost(h.BlockedTransactionalIds, n)
+		h.OldTransactions = atMost(h.OldTransactions, n)
 		if n == 0 || proto.Size(h) <= client.HealthBytesMax {
 			return h
 		}

@@ -25,11 +25,6 @@ func (b *Broker) watchTransactions(ctx context.Context) {
 }
 
 func (b *Broker) addTransactions(h *quorumv1.BrokerHealth) {
-	stats := b.transactions.Stats()
-	h.TransactionalIdBytes, h.TransactionalIdBytesMax = stats.IDBytes, stats.IDBytesMax
-	for _, id := range atMost(stats.Blocked, healthItemsMax) {
-		h.BlockedTransactionalIds = append(h.BlockedTransactionalIds, shortText(id))
-	}
 	open := b.openTransactions.Load()
 	if open == nil {
 		return

@@ -101,16 +101,12 @@ var metrics = []metric{
 	gauge("skiff_broker_oldest_transaction_age_seconds", "Age of the oldest open transaction in the partitions that this broker leads, or 0. Consumers with read_committed wait for it.", func(s Status) float64 { return s.Replicas.OldestTransaction.Seconds() }),
 	counter("skiff_broker_transaction_markers_lost_total", "Transactions without a marker that the producer's next transaction has continued. Each follows a loss of records.", func(s Status) int64 { return s.Replicas.LostMarkers }),
 	gauge("skiff_broker_connections", "Open connections from clients and other brokers.", func(s Status) float64 { return float64(s.Kafka.Connections) }),
-	counter("skiff_broker_connections_refused_total", "Connections rejected because of max.connections, max.connections.per.ip or connection_creation_rate.", func(s Status) int64 { return s.Kafka.ConnectionsRefused }),
-	counter("skiff_broker_connections_broken_total", "Connections closed because of an invalid or slow request.", func(s Status) int64 { return s.Kafka.ConnectionsBroken }),
 	counter("skiff_broker_throttled_total", "Requests and connections that exceeded a client or IP quota.", func(s Status) int64 { return s.Kafka.Throttled }),
 	counter("skiff_broker_throttle_seconds_total", "Total time for which quotas paused connections.", func(s Status) int64 { return int64(s.Kafka.ThrottleTime.Seconds()) }),
 	counter("skiff_broker_handler_panics_total", "Panics in request handlers. Each is a bug; the log has the stack trace.", func(s Status) int64 { return s.Kafka.Panics }),
 	counter("skiff_broker_fetch_sendfile_bytes_total", "Record bytes sent to consumers with sendfile, without a copy. Compare it with skiff_broker_consumer_bytes_total.",
 		func(s Status) int64 { return s.Kafka.SendfileBytes }),
 	gauge("skiff_broker_fetch_sessions", "Open fetch sessions of consumers.", func(s Status) float64 { return float64(s.Kafka.FetchSessions) }),
-	counter("skiff_broker_fetch_sessions_refused_total", "Fetch requests of consumers whose session did not fit into the memory for sessions. Such a consumer lists all its partitions in every request.",
-		func(s Status) int64 { return s.Kafka.FetchSessionsRefused }),
 	gauge("skiff_broker_in_flight_bytes", "Memory held by large requests that are being read or handled, including their decoded form.", func(s Status) float64 { return float64(s.Kafka.InFlightBytes) }),
 	gauge("skiff_broker_metadata_applied_offset", "Last metadata offset that this broker has applied.", func(s Status) float64 { return float64(s.Applied) }),
 	gauge("skiff_broker_controller_epoch", "Controller epoch in this broker's metadata.", func(s Status) float64 {
@@ -139,6 +135,7 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 var (
 	requestCount   = describe("kafka_network_requestmetrics_requests_total", "Requests handled, by API.", "request")
 	requestErrors  = describe("kafka_network_requestmetrics_errors_total", "Error codes in responses, by API and error. Each partition or group with an error counts.", "request", "error")
+	refusals       = describe("skiff_broker_refusals_total", "What this broker has refused or failed to do, by reason and level: problem, note or routine. A lasting state counts every 2 s. `skiff doctor` shows an example and the next step.", "reason", "level")
 	requestTime    = describe("skiff_broker_request_seconds_total", "Total time spent handling requests, waiting included, by API.", "request")
 	requestLatency = describe("skiff_broker_request_duration_seconds", "Histogram of the time to handle a request, waiting included, by API.", "request")
 	fetchWork      = describe("skiff_broker_fetch_work_seconds", "Histogram of the time to handle a Fetch without its wait for new records, by request: FetchConsumer or FetchFollower.", "request")
@@ -227,6 +224,7 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(s))
 	}
 	out.requests(s.Kafka)
+	b.refusals.Totals(func(reason, level string, total int64) { out.counter(refusals, float64(total), reason, level) })
 	out.racks(s.Kafka.Racks)
 	for why, n := range s.Replicas.Journal.Refusals {
 		out.counter(ownFlushes, float64(n), partlog.Refusal(why).String())

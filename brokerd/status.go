@@ -1,6 +1,7 @@
 package brokerd
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/group"
@@ -43,7 +44,7 @@ type Status struct {
 	CutOff bool
 	// Outdated is true while a hung disk blocks the metadata, and the broker sends its clients away.
 	Outdated bool
-	// OutOfSync is empty once this process has been in all its ISRs. Until then it gives the reason.
+	// OutOfSync is empty once this process has been in all its ISRs and has had its signing keys. Until then it gives the reason.
 	OutOfSync string
 	// Address of the first listener.
 	Address string
@@ -77,6 +78,12 @@ func (b *Broker) Status() Status {
 	}
 	s.CutOff, s.Outdated = b.replicas.CutOff(), b.replicas.Outdated()
 	s.NotReady = s.notReady()
+	for _, l := range b.cfg.Listeners {
+		if missing, _ := l.Security.SASL.SigningKeys(); missing { // a rolling update with a wrong URL must stop here
+			reason := "listener " + l.Name + " has no signing keys for OAUTHBEARER; check sasl.oauthbearer.jwks.endpoint.url"
+			s.NotReady, s.OutOfSync = cmp.Or(s.NotReady, reason), cmp.Or(s.OutOfSync, reason)
+		}
+	}
 	s.Ready = s.NotReady == ""
 	return s
 }

@@ -101,6 +101,12 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	out.Build, out.TimeMs, out.NotRegistered = n.cfg.Build, time.Now().UnixMilli(), strings.ToValidUTF8(s.NotRegistered, "?")
 	out.NewestLevel = fsm.NewestLevel
 	n.describeTLS(out)
+	if s.History != nil && s.History.Fault != nil {
+		out.HistoryError = strings.ToValidUTF8(s.History.Fault.Error(), "?")
+	}
+	if s.Archive != nil && s.Archive.Failing {
+		out.ArchiveError = strings.ToValidUTF8(s.Archive.LastError, "?")
+	}
 	if v.state() == quorumv1.NodeState_NODE_STATE_UNFORMATTED {
 		out.Wiped = n.wipedDirectory() != ""
 		if reason := n.joining.Load(); reason != nil {

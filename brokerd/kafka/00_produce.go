@@ -82,7 +82,11 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 	c.frame.releaseBytes()                             // the records are in the log; free them before any wait
 	acks, timeoutMillis := req.Acks, req.TimeoutMillis // complete must not keep req and its records alive
 	if acks == replica.AcksNone {
-		return nil, firstFailure(partitions)
+		err := firstFailure(partitions)
+		if err != nil {
+			c.conn.reportErrors(c.header, subject{denial: c.rights.Denial}, resp)
+		}
+		return nil, err
 	}
 	complete := func(ctx context.Context) {
 		s.awaitFlushed(ctx, partitions)

@@ -77,7 +77,7 @@ func (s *Server) fetch(_ context.Context, c *call, req *kmsg.FetchRequest) (kmsg
 	if resp.ErrorCode != 0 {
 		return resp, nil
 	}
-	var refusals []refusal
+	var refusals []sessionRefusal
 	if session := c.conn.session; session != nil {
 		if resp.SessionID = session.id; session.consumer != nil {
 			refusals = session.consumer.resolve(c, req) // also above the quota, because the consumer sends a position only once
@@ -95,7 +95,7 @@ type fetchCall struct {
 	// ask has no partitions yet.
 	ask replica.FetchRequest
 	// refusals are those of a consumer's session.
-	refusals []refusal
+	refusals []sessionRefusal
 }
 
 // fetched holds the results of a fetch, their entries in the response, and for a consumer its positions. They are parallel.

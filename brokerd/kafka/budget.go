@@ -62,14 +62,6 @@ func (b *budget) inUse() int64 {
 	return b.held + b.exemptBytes
 }
 
-// grow acquires n more bytes. It blocks until they are available or ctx is done.
-func (l *lease) grow(ctx context.Context, n int64) error {
-	if l.growNow(n) {
-		return nil
-	}
-	return l.await(ctx)
-}
-
 // await blocks until the bytes for which growNow has queued the lease are available, or ctx is done.
 func (l *lease) await(ctx context.Context) error {
 	select {

@@ -99,3 +99,11 @@ func TestHalfReadFramesNeverWaitForEachOther(t *testing.T) {
 		})
 	}
 }
+
+// grow acquires n more bytes. It blocks until they are available or ctx is done.
+func (l *lease) grow(ctx context.Context, n int64) error {
+	if l.growNow(n) {
+		return nil
+	}
+	return l.await(ctx)
+}

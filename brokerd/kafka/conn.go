@@ -24,6 +24,8 @@ const (
 	readBufferBytes = 4 << 10
 	// watchDelay is how long a handler runs before the server starts watching for a disconnect.
 	watchDelay = 20 * time.Millisecond
+	// shortIdleTimeout is the idle timeout below which it also closes the connections of working clients.
+	shortIdleTimeout = 30 * time.Second
 )
 
 // errGone marks the normal end of a connection: a disconnect, an idle timeout or a shutdown. It is not logged as a
@@ -195,7 +197,9 @@ func (c *conn) respond(req request, resp kmsg.Response) error {
 	if resp == nil {
 		return nil
 	}
-	req.api.counters.errors.observe(resp)
+	if req.api.counters.errors.observe(resp) {
+		c.reportErrors(req.header, req.frame.subject, resp)
+	}
 	if req.header.Key != kmsg.ApiVersions.Int16() {
 		c.resetOnClose(false)
 	}
@@ -287,6 +291,9 @@ func (c *conn) awaitRequest(idle time.Duration) error {
 			return nil
 		}
 		if !isTimeout(err) || len(c.pipeline.pending) == 0 {
+			if isTimeout(err) && c.requestsRead > 0 && idle < shortIdleTimeout && c.server.draining.Err() == nil {
+				c.refuse("connection closed after a short connections.max.idle.ms", "limit", idle, "fix", "raise connections.max.idle.ms")
+			}
 			return readError(err)
 		}
 		c.pipeline.drainTo(0)

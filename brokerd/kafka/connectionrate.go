@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/skiffmq/skiff/brokerd/refusal"
 )
 
 // heldConnectionsMax bounds the connections that are above their IP quota and wait to be closed (I20).
@@ -40,7 +42,7 @@ func (s *Server) accept(nc net.Conn, listener string) {
 	}
 	for _, limiter := range s.acceptLimiters(listener) {
 		if wait := limiter.Reserve().Delay(); wait > 0 {
-			s.throttleLog.Warn("connection delayed by max.connection.creation.rate", "listener", listener, "duration", wait)
+			s.throttleLog.Warn("connection delayed by max.connection.creation.rate", "limit", limiter.Burst(), "listener", listener, "duration", wait)
 			s.pause(wait)
 		}
 	}
@@ -59,7 +61,7 @@ func (s *Server) rejectAboveQuota(nc net.Conn) bool {
 		return false
 	}
 	s.quotas.record(quota, -1, byteThrottleMax) // otherwise a client that retries quickly would never get in
-	s.counters.refused.Add(1)
+	s.refusals.Add(refusal.Event{Reason: "connection refused at the quota connection_creation_rate", Fields: []any{"limit", quota.Value, "client", nc.RemoteAddr()}})
 	s.countThrottle(quota, wait)
 	s.closeAfter(nc, wait)
 	return true

@@ -51,8 +51,8 @@ type sessionTopic struct {
 	most int
 }
 
-// refusal is a partition that is not read, with its error code.
-type refusal struct {
+// sessionRefusal is a partition that is not read, with its error code.
+type sessionRefusal struct {
 	topic     topicKey
 	partition int32
 	code      int16
@@ -93,7 +93,7 @@ func (c *conn) updateConsumerSession(req *kmsg.FetchRequest) int16 {
 		return 0
 	}
 	c.closeSession()
-	c.server.counters.sessionsRefused.Add(1)
+	c.refuse("no memory for a fetch session", "limit", c.server.sessionMemory.total)
 	if req.SessionEpoch == 0 {
 		return 0
 	}
@@ -140,7 +140,7 @@ func (t *sessionTopic) bytes() int64 {
 
 // resolve looks up the partitions that req lists, and those that the last request refused. It passes their positions on,
 // and returns those that it refuses.
-func (s *consumerSession) resolve(c *call, req *kmsg.FetchRequest) (refusals []refusal) {
+func (s *consumerSession) resolve(c *call, req *kmsg.FetchRequest) (refusals []sessionRefusal) {
 	find := c.finder()
 	again := s.refused
 	s.refused = map[*sessionTopic]bool{}
@@ -151,7 +151,7 @@ func (s *consumerSession) resolve(c *call, req *kmsg.FetchRequest) (refusals []r
 	visit := func(t *sessionTopic, partition int32) {
 		f, code := t.positions[partition], int16(0)
 		if f.ID, code = find.byKey(t.key, partition, s.byID); code != 0 {
-			refusals, s.refused[t] = append(refusals, refusal{t.key, partition, code}), true
+			refusals, s.refused[t] = append(refusals, sessionRefusal{t.key, partition, code}), true
 			return
 		}
 		t.id, s.found[f.ID.Topic] = f.ID.Topic, t
@@ -194,7 +194,7 @@ func (s *consumerSession) dropOutdated(find finder) (outdated []*sessionTopic) {
 }
 
 // list adds an entry to resp for each refusal and result. It returns the positions and the entries of the results.
-func (s *consumerSession) list(resp *kmsg.FetchResponse, refusals []refusal, results []replica.FetchResult, isolation int8) fetched {
+func (s *consumerSession) list(resp *kmsg.FetchResponse, refusals []sessionRefusal, results []replica.FetchResult, isolation int8) fetched {
 	var topics responseTopics
 	for _, r := range refusals {
 		out := newFetched(r.partition, isolation)

@@ -253,8 +253,8 @@ func TestConsumerSessionsStayWithinTheirBudget(t *testing.T) {
 			c.want("forgotten partitions make room", req, "big-1: offsets")
 		}
 		c.want("the session outgrows the budget", c.request(bigAt(0, 5), bigAt(2, 0)), "FETCH_SESSION_ID_NOT_FOUND")
-		if other.want("with room", other.request(bigAt(0, 4)), "big-0: records"); other.id == 0 || ts.Stats().FetchSessionsRefused != 2 {
-			c.t.Errorf("session id %d after %d refusals", other.id, ts.Stats().FetchSessionsRefused)
+		if other.want("with room", other.request(bigAt(0, 4)), "big-0: records"); other.id == 0 || ts.refused("no memory for a fetch session") != 2 {
+			c.t.Errorf("session id %d after %d refusals", other.id, ts.refused("no memory for a fetch session"))
 		}
 	})
 }

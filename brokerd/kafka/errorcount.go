@@ -51,28 +51,40 @@ func errorFieldsOf(t reflect.Type) *errorFields {
 	return fields
 }
 
-// observe counts the errors of a response. It does not allocate, and takes a few nanoseconds for each partition.
-func (c *errorCounts) observe(resp kmsg.Response) {
+// observe counts the errors of a response, and reports whether it has any.
+func (c *errorCounts) observe(resp kmsg.Response) (failed bool) {
+	eachError(resp, func(code int16, _, _ reflect.Value) {
+		c.add(code)
+		failed = true
+	})
+	return failed
+}
+
+// errorVisitor receives an error code, the struct that has it, and the struct above that. At the top, they are the same.
+type errorVisitor func(code int16, parent, item reflect.Value)
+
+// eachError visits the errors of a response. It does not allocate, and takes a few nanoseconds for each partition.
+func eachError(resp kmsg.Response, visit errorVisitor) {
 	v := reflect.ValueOf(resp).Elem()
 	cached, ok := errorFieldsByType.Load(v.Type())
 	if !ok {
 		cached, _ = errorFieldsByType.LoadOrStore(v.Type(), errorFieldsOf(v.Type()))
 	}
 	if fields := cached.(*errorFields); fields != nil {
-		c.walk(v, fields)
+		fields.walk(v, v, visit)
 	}
 }
 
-func (c *errorCounts) walk(v reflect.Value, fields *errorFields) {
-	if fields.code >= 0 {
-		if code := v.Field(fields.code).Int(); code != 0 {
-			c.add(int16(code))
+func (f *errorFields) walk(parent, v reflect.Value, visit errorVisitor) {
+	if f.code >= 0 {
+		if code := v.Field(f.code).Int(); code != 0 {
+			visit(int16(code), parent, v)
 		}
 	}
-	for _, l := range fields.lists {
+	for _, l := range f.lists {
 		list := v.Field(l.field)
 		for i := range list.Len() {
-			c.walk(list.Index(i), l.elements)
+			l.elements.walk(v, list.Index(i), visit)
 		}
 	}
 }
@@ -95,11 +107,14 @@ func (c *errorCounts) byName() map[string]int64 {
 	}
 	counts := make(map[string]int64, len(c.byCode))
 	for code, n := range c.byCode {
-		name := kerr.TypedErrorForCode(code).Message
-		if code == kerr.NotLeaderForPartition.Code {
-			name = "NOT_LEADER_OR_FOLLOWER" // franz-go has the name from before Kafka 2.6
-		}
-		counts[name] += n
+		counts[errorName(code)] += n
 	}
 	return counts
+}
+
+func errorName(code int16) string {
+	if code == kerr.NotLeaderForPartition.Code {
+		return "NOT_LEADER_OR_FOLLOWER" // franz-go has the name from before Kafka 2.6
+	}
+	return kerr.TypedErrorForCode(code).Message
 }

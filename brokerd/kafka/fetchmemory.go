@@ -28,6 +28,7 @@ type fetchMemory struct {
 	pool   *buffers
 	budget *budget
 	origin netip.Prefix
+	conn   *conn
 
 	// lease is nil until the response needs more than freeResponseBytes.
 	lease *lease
@@ -89,8 +90,11 @@ func (m *fetchMemory) addBuffer(n int) bool {
 // Reserve implements replica.Buffers.
 func (m *fetchMemory) Reserve(ctx context.Context, n int) error {
 	n = m.pool.capacity(n)
-	if err := m.openLease().grow(ctx, int64(n)); err != nil {
-		return err
+	if !m.openLease().growNow(int64(n)) {
+		m.conn.refuse("request waits for memory", "request", "Fetch", "bytes", n, "limit", m.budget.total)
+		if err := m.lease.await(ctx); err != nil {
+			return err
+		}
 	}
 	m.leased += n
 	return nil
@@ -107,7 +111,7 @@ func (m *fetchMemory) Release() {
 	if m.lease != nil {
 		m.lease.release()
 	}
-	*m = fetchMemory{pool: m.pool, budget: m.budget, origin: m.origin}
+	*m = fetchMemory{pool: m.pool, budget: m.budget, origin: m.origin, conn: m.conn}
 }
 
 func (m *fetchMemory) openLease() *lease {
@@ -119,7 +123,7 @@ func (m *fetchMemory) openLease() *lease {
 
 // fetchBuffers prepares the connection's memory for the fetch of a follower or a consumer.
 func (c *conn) fetchBuffers(follower bool) *fetchMemory {
-	c.records = fetchMemory{pool: &c.server.buffers, budget: c.server.consumerRecords, origin: c.origin}
+	c.records = fetchMemory{pool: &c.server.buffers, budget: c.server.consumerRecords, origin: c.origin, conn: c}
 	if follower {
 		c.records.budget = c.server.followerRecords
 	}

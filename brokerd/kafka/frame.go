@@ -43,6 +43,8 @@ type frame struct {
 	slack time.Duration
 	// buffers is the pool that the bytes return to. It is nil if the handler may retain parts of them.
 	buffers *buffers
+	// subject is set by the handler, and stays after a release.
+	subject subject
 }
 
 // slowFrameError is returned when a client sends a request too slowly.

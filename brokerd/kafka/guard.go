@@ -64,6 +64,7 @@ func (a *api) serve(ctx context.Context, s *Server, c *call, req kmsg.Request) (
 	c.guard, c.open, c.rights = &a.guard, s.isOpen(), access.Unrestricted()
 	if s.config.Authorizer != nil {
 		c.rights = s.config.Authorizer.Rights(authorizer.Client{Principal: c.conn.principal, Address: c.conn.address}, kmsg.NameForKey(a.key))
+		defer func() { c.frame.subject.denial = c.rights.Denial }()
 	}
 	if a.guard.cluster != 0 && !c.rights.Authorize(a.guard.cluster, authorizer.Cluster()) {
 		return a.guard.deny(req), nil
@@ -86,6 +87,7 @@ func (c *call) authorizeTopic(name string) bool {
 
 // authorizeGroup checks the guard's operation on a group.
 func (c *call) authorizeGroup(id string) bool {
+	c.frame.subject.group = id
 	return c.rights.Authorize(c.guard.groups, authorizer.Group(id))
 }
 

@@ -95,7 +95,10 @@ func (c *conn) beginAuthentication() {
 	if c.security == nil {
 		return
 	}
-	c.authenticationTimer = time.AfterFunc(s.limits.AuthenticationTimeout, func() { _ = c.nc.Close() })
+	c.authenticationTimer = time.AfterFunc(s.limits.AuthenticationTimeout, func() {
+		c.refuse("connection closed: the login took too long", "limit", s.limits.AuthenticationTimeout)
+		_ = c.nc.Close() // its goroutine sees the error
+	})
 	if oldest := s.authenticating.Add(c.nc, c.listener == s.config.ProtectedListener); oldest != nil {
 		s.limited.Warn("connection closed: too many connections have not authenticated", "client", oldest.RemoteAddr().String())
 		_ = oldest.Close() // its goroutine sees the error of its next read

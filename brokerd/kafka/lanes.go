@@ -88,6 +88,7 @@ func (c *conn) awaitMemory(ctx context.Context, f *frame, n int64) error {
 	if f.openLease().growNow(n) {
 		return nil
 	}
+	c.refuse("request waits for memory", "bytes", n, "limit", f.budget.total)
 	within := c.server.limits.TransferTimeout
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -95,7 +96,7 @@ func (c *conn) awaitMemory(ctx context.Context, f *frame, n int64) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("no memory for %d more bytes of a request within %s: too many large requests are in flight", n, within)
+		return fmt.Errorf("no memory for %d more bytes of a request within %s: too many large requests are in flight (queued.max.request.bytes)", n, within)
 	default:
 		return errGone
 	}

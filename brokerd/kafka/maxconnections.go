@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
@@ -65,21 +66,37 @@ func newConnCounts() connCounts {
 	return connCounts{byAddress: map[netip.Addr]int{}, byListener: map[string]int{}}
 }
 
-// admit counts c in open, or returns the limit that it would exceed. The caller holds s.mu.
-func (s *Server) admit(c *conn, open *connCounts) error {
+// limitError describes the connection limit that refuses a connection.
+type limitError struct {
+	reason string
+	limit  int
+}
+
+// Error implements error.
+func (e *limitError) Error() string { return fmt.Sprintf("%s (%d)", e.reason, e.limit) }
+
+// exceeded returns the limit that c would exceed, or nil. The caller holds s.mu.
+func (s *Server) exceeded(c *conn, open *connCounts) *limitError {
 	limits := s.limitsOf(c.listener)
 	reserved, listenerMax := limits.ConnectionsReserved, limits.listener.ConnectionsMax
 	protected := c.listener == s.config.ProtectedListener
 	exempt := protected && open.byListener[c.listener] < max(protectedConnectionsMin, limits.ConnectionsMax/16)
 	switch {
-	case !exempt && open.total >= limits.ConnectionsMax:
-		return fmt.Errorf("reached max.connections (%d)", limits.ConnectionsMax)
-	case !exempt && open.total >= limits.ConnectionsMax-reserved && open.byAddress[c.address] > reserved:
-		return fmt.Errorf("nearly reached max.connections (%d), and this address already has %d", limits.ConnectionsMax, open.byAddress[c.address])
+	case !exempt && open.total >= limits.ConnectionsMax,
+		!exempt && open.total >= limits.ConnectionsMax-reserved && open.byAddress[c.address] > reserved:
+		return &limitError{"connection refused at max.connections", limits.ConnectionsMax}
 	case listenerMax > 0 && open.byListener[c.listener] >= listenerMax:
-		return fmt.Errorf("reached max.connections of listener %s (%d)", c.listener, listenerMax)
+		return &limitError{"connection refused at the listener's max.connections", listenerMax}
 	case c.address.IsValid() && open.byAddress[c.address] >= limits.connectionsFrom(c.address):
-		return fmt.Errorf("reached max.connections.per.ip (%d)", open.byAddress[c.address])
+		return &limitError{"connection refused at max.connections.per.ip", limits.connectionsFrom(c.address)}
+	}
+	return nil
+}
+
+// admit counts c in open, or returns the limit that it would exceed. The caller holds s.mu.
+func (s *Server) admit(c *conn, open *connCounts) *limitError {
+	if err := s.exceeded(c, open); err != nil {
+		return err
 	}
 	open.total++
 	open.byAddress[c.address]++
@@ -116,10 +133,10 @@ func (s *Server) removeConn(c *conn) {
 }
 
 // aboveLimits returns the open connections that the current limits would have refused, each with the reason.
-func (s *Server) aboveLimits() map[*conn]error {
+func (s *Server) aboveLimits() map[*conn]*limitError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	above, open := map[*conn]error{}, newConnCounts()
+	above, open := map[*conn]*limitError{}, newConnCounts()
 	for _, c := range slices.SortedFunc(maps.Keys(s.conns), func(a, b *conn) int { return cmp.Compare(a.number, b.number) }) {
 		if err := s.admit(c, &open); err != nil {
 			above[c] = err
@@ -129,7 +146,31 @@ func (s *Server) aboveLimits() map[*conn]error {
 }
 
 // reportRefused counts and logs a connection that is closed at a limit.
-func (s *Server) reportRefused(c *conn, reason error) {
-	s.counters.refused.Add(1)
-	s.limited.Warn("connection refused", "client", c.peer, "reason", reason)
+func (s *Server) reportRefused(c *conn, limit *limitError) {
+	s.limited.Warn("connection refused", "client", c.peer, "reason", limit)
+	s.refusals.Add(refusal.Event{
+		Reason: limit.reason, Fields: []any{"limit", limit.limit, "client", c.peer, "listener", c.listener, "busiest_address", busiestAddress{s}},
+		Holds: func() bool {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			now := s.exceeded(c, &s.open)
+			return now != nil && now.reason == limit.reason
+		},
+	})
+}
+
+// busiestAddress prints the address with the most connections. It searches only then, and not for each refusal.
+type busiestAddress struct{ server *Server }
+
+// String implements fmt.Stringer.
+func (b busiestAddress) String() string {
+	b.server.mu.Lock()
+	defer b.server.mu.Unlock()
+	busiest, most := "none", 0
+	for address, n := range b.server.open.byAddress {
+		if n > most {
+			busiest, most = address.String(), n
+		}
+	}
+	return fmt.Sprintf("%s with %d of %d connections", busiest, most, b.server.open.total)
 }

@@ -61,7 +61,7 @@ func TestDynamicLimitsCoverTheConnectionsToAStartingBroker(t *testing.T) {
 		synctest.Wait()
 		open := 0
 		ts.eachConn(func(*conn) { open++ })
-		if refused := ts.Stats().ConnectionsRefused; open != 2 || refused != 3 {
+		if refused := ts.refused("connection refused"); open != 2 || refused != 3 {
 			t.Errorf("%d connections are open and %d were refused, want 2 and 3", open, refused)
 		}
 	})

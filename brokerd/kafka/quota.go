@@ -166,6 +166,9 @@ func (c *conn) endUsage(resp kmsg.Response) time.Duration {
 	forTime := min(s.quotas.record(u.timeShare, 100*max(u.work, 0).Seconds(), timeDebtMax), s.limits.QuotaWindow)
 	pause := max(forBytes, forTime)
 	if other := throttleTime(resp); other >= pause {
+		if other > 0 {
+			c.refuse("client throttled", "quota", "controller_mutation_rate", "principal", c.principal, "duration", other)
+		}
 		return other // set by the controller, for controller_mutation_rate
 	}
 	if throttled, ok := resp.(kmsg.SetThrottleResponse); ok {
@@ -183,7 +186,7 @@ func (c *conn) endUsage(resp kmsg.Response) time.Duration {
 func (s *Server) countThrottle(q fsm.Quota, pause time.Duration) {
 	s.counters.throttled.Add(1)
 	s.counters.throttleNanoseconds.Add(int64(pause))
-	s.throttleLog.Warn("client throttled", "quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
+	s.throttleLog.WarnKind(string(q.Key), "client throttled", "quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
 }
 
 // recordBytes returns the size of the records that a response holds in memory.

@@ -64,6 +64,8 @@ func (c *conn) admitSASL(header wire.RequestHeader, size int) error {
 			return nil
 		}
 		c.security.expired.Add(1)
+		c.refuse("connection closed: its SASL session has expired", "principal", c.principal,
+			"fix", "let the client re-authenticate (KIP-368), or raise connections.max.reauth.ms and the lifetime of its token")
 		return fmt.Errorf("%w: the SASL session has expired", errGone)
 	case key == kmsg.ApiVersions:
 		allowed = !session.sentVersions
@@ -174,6 +176,8 @@ func (s *Server) CloseRevoked(d *fsm.Delta, img *fsm.Image) {
 func (c *conn) logAuthenticationFailure(err error) bool {
 	if rejected := sasl.Rejected(c.sasl.exchange); rejected != nil {
 		err = &authenticationError{c.sasl.requested, rejected}
+	} else if errors.Is(err, sasl.ErrUnavailable) {
+		err = &authenticationError{c.sasl.requested, err}
 	}
 	failure, ok := errors.AsType[*authenticationError](err)
 	if ok {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
 
+	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/connlimit"
@@ -33,6 +34,8 @@ type Server struct {
 	config Config
 	limits Limits
 	logger hclog.Logger
+	// refusals also receives the warnings and errors of logger.
+	refusals *refusal.List
 	// limited logs the events that a peer can trigger at will.
 	limited  loglimit.Logger
 	panics   *loglimit.Panics
@@ -96,7 +99,10 @@ func New(config Config) (*Server, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
+	watched := refusal.Watch(config.Logger)
+	config.Logger = watched
 	s := &Server{
+		refusals:  watched.List,
 		config:    config,
 		limits:    config.Limits.withDefaults(),
 		logger:    config.Logger,
@@ -223,8 +229,8 @@ func (s *Server) start(nc net.Conn, listener string) {
 	c := newConn(s, nc, listener)
 	c.resetOnClose(true)
 	if err := s.addConn(c); err != nil {
-		if s.draining.Err() == nil {
-			s.reportRefused(c, err)
+		if limit, ok := errors.AsType[*limitError](err); ok {
+			s.reportRefused(c, limit)
 		}
 		c.close()
 		return
@@ -257,6 +263,9 @@ func (s *Server) logEnd(c *conn, err error) {
 	if c.logAuthenticationFailure(err) {
 		return
 	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "write" && op.Timeout() {
+		c.refuse("connection closed: the client did not read its response in time")
+	}
 	if errors.Is(err, errGone) {
 		s.logger.Trace("connection ended", "client", c.peer, "reason", err)
 		return
@@ -265,11 +274,12 @@ func (s *Server) logEnd(c *conn, err error) {
 		s.logger.Debug("connection closed", "client", c.peer, "reason", err)
 		return
 	}
-	s.counters.broken.Add(1)
 	var size *wire.FrameSizeError
 	var unsupported *unsupportedError
 	var slow *slowFrameError
 	switch {
+	case errors.Is(err, errProduceUnanswered):
+		s.limited.Warn("connection closed: a Produce request with acks=0 failed", "client", c.peer, "error", err)
 	case errors.As(err, &slow):
 		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer, "received_bytes", slow.arrived, "size", slow.size)
 	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:

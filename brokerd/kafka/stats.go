@@ -14,10 +14,6 @@ import (
 type Stats struct {
 	// Connections is the number of open connections.
 	Connections int
-	// ConnectionsRefused counts the connections rejected at a connection limit.
-	ConnectionsRefused int64
-	// ConnectionsBroken counts the connections closed because of an invalid or slow request.
-	ConnectionsBroken int64
 	// Throttled counts the requests and connections that exceeded a quota, and ThrottleTime is the sum of their pauses.
 	Throttled    int64
 	ThrottleTime time.Duration
@@ -37,9 +33,8 @@ type Stats struct {
 	APIs []APIStats
 	// ConsumerFetches and FollowerFetches describe the Fetch requests that were not rejected.
 	ConsumerFetches, FollowerFetches FetchStats
-	// FetchSessions is the number of open fetch sessions of consumers. FetchSessionsRefused counts those that did not fit
-	// into their budget.
-	FetchSessions, FetchSessionsRefused int64
+	// FetchSessions is the number of open fetch sessions of consumers.
+	FetchSessions int64
 }
 
 // APIStats holds the counters of one API.
@@ -74,9 +69,8 @@ var LatencyBuckets = [...]float64{.0001, .00025, .0005, .001, .0025, .005, .01, 
 
 // counters are the sources of Stats.
 type counters struct {
-	refused, broken                  atomic.Int64
 	throttled, throttleNanoseconds   atomic.Int64
-	sessions, sessionsRefused        atomic.Int64
+	sessions                         atomic.Int64
 	sendfileBytes                    atomic.Int64
 	traffic                          trafficCounters
 	racks                            rackCounters
@@ -157,21 +151,19 @@ func (s *Server) Stats() Stats {
 	open := len(s.conns)
 	s.mu.Unlock()
 	stats := Stats{
-		Connections:        open,
-		ConnectionsRefused: s.counters.refused.Load(),
-		ConnectionsBroken:  s.counters.broken.Load(),
-		Throttled:          s.counters.throttled.Load(),
-		ThrottleTime:       time.Duration(s.counters.throttleNanoseconds.Load()),
-		Traffic:            s.counters.traffic.sum(),
-		SendfileBytes:      s.counters.sendfileBytes.Load(),
-		Racks:              s.counters.racks.stats(),
-		Authentication:     s.authenticationStats(),
-		Panics:             s.panics.Count(),
-		InFlightBytes:      s.lanes.inUse(),
-		ConsumerFetches:    s.counters.consumerFetches.stats(),
-		FollowerFetches:    s.counters.followerFetches.stats(),
+		Connections:     open,
+		Throttled:       s.counters.throttled.Load(),
+		ThrottleTime:    time.Duration(s.counters.throttleNanoseconds.Load()),
+		Traffic:         s.counters.traffic.sum(),
+		SendfileBytes:   s.counters.sendfileBytes.Load(),
+		Racks:           s.counters.racks.stats(),
+		Authentication:  s.authenticationStats(),
+		Panics:          s.panics.Count(),
+		InFlightBytes:   s.lanes.inUse(),
+		ConsumerFetches: s.counters.consumerFetches.stats(),
+		FollowerFetches: s.counters.followerFetches.stats(),
 	}
-	stats.FetchSessions, stats.FetchSessionsRefused = s.counters.sessions.Load(), s.counters.sessionsRefused.Load()
+	stats.FetchSessions = s.counters.sessions.Load()
 	names := apiNames()
 	for i := range s.apis {
 		c := &s.counters.apis[i]

@@ -28,7 +28,7 @@ func TestStats(t *testing.T) {
 		_, _ = io.ReadAll(broken)
 		synctest.Wait()
 		got := ts.Stats()
-		if got.Connections != 1 || got.ConnectionsRefused != 1 || got.ConnectionsBroken != 1 || got.InFlightBytes != 0 {
+		if got.Connections != 1 || ts.refused("connection refused") != 1 || ts.refused("connection closed") != 1 || got.InFlightBytes != 0 {
 			t.Fatalf("%+v", got)
 		}
 		for _, a := range got.APIs {

@@ -196,7 +196,7 @@ func TestUnfinishedHandshakesDoNotBlockAListener(t *testing.T) {
 		ts.pipe("OUTSIDE")
 		time.Sleep(tlsfiles.HandshakeTimeout)
 		synctest.Wait()
-		if stats := ts.Stats(); stats.Connections+len(ts.logged.all()) > 0 || stats.ConnectionsBroken+stats.Authentication["OUTSIDE"].Failed > 0 {
+		if stats := ts.Stats(); stats.Connections+len(ts.logged.all()) > 0 || stats.Authentication["OUTSIDE"].Failed > 0 {
 			t.Errorf("a probe was counted or logged: %+v, %q", stats.Authentication, ts.logged.all())
 		}
 		begun := time.Now()

@@ -22,6 +22,7 @@ var errLateRequest = errors.New("a transactional request may be late, because it
 
 // authorizeTransaction reports whether the guard's operation is allowed on a transactional id.
 func (c *call) authorizeTransaction(id string) bool {
+	c.frame.subject.transactionalID = id
 	return c.rights.Authorize(c.guard.transactions, authorizer.TransactionalID(id))
 }
 

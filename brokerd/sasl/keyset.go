@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"slices"
 	"sync"
@@ -75,7 +76,7 @@ func (s *keySet) run(ctx context.Context) {
 		if err := s.refresh(ctx); err == nil {
 			retry = s.config.RetryMin
 		} else if ctx.Err() == nil {
-			s.limited.Warn("cannot fetch the signing keys for OAUTHBEARER", "url", s.config.KeysURL.Redacted(), "error", err)
+			s.limited.Warn("cannot fetch the signing keys for OAUTHBEARER", "url", s.location(), "error", err)
 			wait, retry = retry, min(2*retry, s.config.RetryMax)
 		}
 		select {
@@ -169,7 +170,7 @@ func (s *keySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
 	keys, skipped := parseKeys(set.Keys)
 	for _, key := range skipped {
 		if !slices.Contains(s.skipped, key) {
-			s.logger.Warn("signing key for OAUTHBEARER skipped", "url", s.config.KeysURL.Redacted(), "key_id", key.id, "reason", key.reason)
+			s.logger.Warn("signing key for OAUTHBEARER skipped", "url", s.location(), "key_id", key.id, "reason", key.reason)
 		}
 	}
 	s.skipped = skipped
@@ -196,6 +197,12 @@ func parseKeys(list []json.RawMessage) (keys []jose.JSONWebKey, skipped []skippe
 	return keys, skipped
 }
 
+// location returns the URL of the keys without its user and its query, which can hold secrets.
+func (s *keySet) location() string {
+	u := s.config.KeysURL
+	return (&url.URL{Scheme: u.Scheme, Opaque: u.Opaque, Host: u.Host, Path: u.Path}).String()
+}
+
 func (s *keySet) open(ctx context.Context) (io.ReadCloser, error) {
 	location := s.config.KeysURL
 	if location.Scheme == "file" {
@@ -206,6 +213,9 @@ func (s *keySet) open(ctx context.Context) (io.ReadCloser, error) {
 		return nil, err
 	}
 	resp, err := s.client.Do(req)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.URL = s.location()
+	}
 	if err != nil {
 		return nil, err
 	}

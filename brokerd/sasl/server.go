@@ -70,6 +70,17 @@ func (s *Server) Run(ctx context.Context) {
 	}
 }
 
+// SigningKeys reports whether the server needs signing keys and has never had any. It also returns the error of the last
+// fetch. s may be nil.
+func (s *Server) SigningKeys() (missing bool, failure error) {
+	if s == nil || !slices.Contains(s.config.Mechanisms, OAuthBearer) {
+		return false, nil
+	}
+	s.keys.mu.Lock()
+	defer s.keys.mu.Unlock()
+	return len(s.keys.keys) == 0, s.keys.failure
+}
+
 // Mechanisms returns the enabled mechanisms. The caller must not modify the slice.
 func (s *Server) Mechanisms() []string { return s.config.Mechanisms }
 

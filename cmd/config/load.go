@@ -41,8 +41,11 @@ func (v Value) Shown() string {
 	if v.Key.Secret && v.Text != "" {
 		return "(hidden)"
 	}
-	return urlSecret.ReplaceAllString(v.Text, "${1}(hidden)${2}")
+	return urlSecret.ReplaceAllString(urlQuery.ReplaceAllString(v.Text, "${1}(hidden)"), "${1}(hidden)${2}")
 }
+
+// urlQuery matches the query of a URL, which can hold an API key.
+var urlQuery = regexp.MustCompile(`(://[^?\s]*\?).+`)
 
 // urlSecret matches the user and the password in a URL.
 var urlSecret = regexp.MustCompile(`(://)[^/\s]*(@)`)

@@ -89,6 +89,7 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image) (*Diagnosis, 
 		c.examineBalance(ctx, r)
 		d.faults = brokers.faults()
 	}
+	r.add(status.failingTasks()...)
 	r.Healthy = len(r.Problems) == 0
 	return d, nil
 }

@@ -38,7 +38,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 		}
 	}
 	effects := append(s.replication(partitions, causes), s.transactions()...)
-	effects, later = append(effects, s.missingInternalTopics()...), append(later, s.uncompactedInternalTopics()...)
+	effects, later = append(effects, s.refusals()...), append(later, s.uncompactedInternalTopics()...)
 	r.add(slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
 	r.add(s.uncleanNote(), s.cappedMinISRNote())
 	r.add(append(s.transactionsTopicNotes(), s.thinInternalTopicNotes()...)...)

@@ -1,32 +1,15 @@
 package inspect
 
 import (
-	"slices"
-
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // internalTopics describes the topics in which the coordinators store their state.
-var internalTopics = []struct{ name, clients, content, replicasKey string }{
-	{fsm.OffsetsTopic, "consumer groups", "committed offsets", "offsets.topic.replication.factor"},
-	{fsm.TransactionsTopic, "transactional producers", "transactional ids", "transaction.state.log.replication.factor"},
-}
-
-// missingInternalTopics returns a problem for each internal topic that clients wait for. Most clients only report a
-// timeout.
-func (s *brokerSurvey) missingInternalTopics() (list []*Finding) {
-	for _, t := range internalTopics {
-		_, exists := s.image.TopicByName(t.name) // a report can be older than the topic
-		i := slices.IndexFunc(s.brokers, func(b *probedBroker) bool { return slices.Contains(b.current().GetMissingInternalTopics(), t.name) })
-		if !exists && i >= 0 {
-			b := s.brokers[i]
-			list = append(list, finding.New(finding.Coordinator, next("start more brokers, or lower %s and restart the brokers", t.replicasKey),
-				"%s cannot start: %s cannot create %s, because its replication factor exceeds the number of usable brokers", t.clients, b.name(), t.name).Of(b.ID))
-		}
-	}
-	return list
+var internalTopics = []struct{ name, content string }{
+	{fsm.OffsetsTopic, "committed offsets"},
+	{fsm.TransactionsTopic, "transactional ids"},
 }
 
 // uncompactedInternalTopics finds the internal topics that an operator has created or altered with another cleanup

@@ -39,9 +39,9 @@ func TestDoctorNamesInternalTopicsThatLackBrokers(t *testing.T) {
 		}
 		checkDoctor(t, c, "", "") // no client has needed the topics
 		findCoordinator(t, c, 1)
-		checkDoctor(t, c, finding.Coordinator, "transactional producers cannot start", "lower transaction.state.log.replication.factor")
+		checkDoctor(t, c, finding.Refusal, "transactional producers cannot start", "lower transaction.state.log.replication.factor")
 		findCoordinator(t, c, 0)
-		checkDoctor(t, c, finding.Coordinator, "consumer groups cannot start", "lower offsets.topic.replication.factor")
+		checkDoctor(t, c, finding.Refusal, "consumer groups cannot start", "lower offsets.topic.replication.factor")
 
 		c.Start(c.Broker(2))
 		checkDoctor(t, c, "", "") // although no client has retried

@@ -103,6 +103,9 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 		return nil
 	}
 	for _, p := range b.probes {
+		if p.dropped() && b.connectionRefusal() != nil {
+			continue // the broker reports the cause
+		}
 		if p.err == nil || !s.worksElsewhere(p.Name) && (p.rejectsClient() || !s.isClientListener(p.Name)) {
 			continue
 		}

@@ -31,7 +31,9 @@ type listenerProbe struct {
 	own bool
 	// local is set if the listener is on this machine.
 	local bool
-	err   error
+	// connected is set if the port has accepted the connection.
+	connected bool
+	err       error
 	// expires is the end of the validity of the listener's certificate. It is zero if that was not seen.
 	expires time.Time
 	// holder is the holder of that certificate, or zero.
@@ -86,6 +88,7 @@ func (cfg Config) probeListener(ctx context.Context, p *listenerProbe) error {
 		return err
 	}
 	defer conn.Close()
+	p.connected = true
 	from, _ := netip.ParseAddrPort(conn.LocalAddr().String()) // invalid on a test network
 	to, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 	p.local = to.IsValid() && (to.Addr().IsLoopback() || to.Addr() == from.Addr())

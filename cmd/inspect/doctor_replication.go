@@ -36,6 +36,9 @@ func (s *brokerSurvey) links(known []*Finding) (list []*Finding) {
 				continue
 			}
 			p := b.fetchProblem(f)
+			if limit := s.broker(f.GetLeaderId()).connectionRefusal(); limit != nil && p.Kind == finding.Link {
+				p.Cause, p.Step = p.Cause+"; "+limit.Cause, next("%s; if the link still fails then, repeat this command", limit.Step)
+			}
 			switch first := byLeader[f.GetLeaderId()]; {
 			case p.Kind == finding.Disk:
 				list, known = append(list, p.Of(b.ID)), append(known, p)

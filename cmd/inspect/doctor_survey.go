@@ -110,6 +110,9 @@ func (c *Cluster) fetchBrokers(ctx context.Context, status Quorum) (*brokerSurve
 	if err != nil || !node.Active {
 		return s, err
 	}
+	if err := s.awaitRefusals(ctx, quorum, node); err != nil {
+		return nil, err
+	}
 	s.waiting = waitingPartition(ctx, quorum, img)
 	return s, s.findSilent(ctx, quorum, node.Address, deadline)
 }

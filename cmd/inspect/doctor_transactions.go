@@ -50,13 +50,11 @@ func (c *Cluster) findHanging(ctx context.Context, s *brokerSurvey) ([]OpenTrans
 	return hanging, err
 }
 
-// transactions returns the problems of transactions and their coordinators. Some may be nil. A blocked id stays for
-// days, so it must not hide the advice for its own hanging transaction.
+// transactions returns the problems of transactions and their coordinators. Some may be nil.
 func (s *brokerSurvey) transactions() (list []*Finding) {
 	stuck := hangingProblem(s.hanging)
 	for _, b := range s.brokers {
 		h := b.current()
-		list = append(list, blockedIDProblem(b.name(), h).Of(b.ID), idMemoryProblem(b.name(), h).Of(b.ID))
 		if old := h.GetOldTransactions(); stuck == nil && len(old) > 0 && old[0].GetOverdue() {
 			stuck = overdueProblem(old[0]).Of(b.ID)
 		}
@@ -94,23 +92,4 @@ func overdueProblem(t *quorumv1.OldTransaction) *Finding {
 		next("run `skiff txn hanging %s`; if it finds nothing, the coordinator cannot write the marker, and its log has the reason", t.GetTopic()),
 		"a transaction of producer %d has been open in %s-%d for %s, longer than transaction.max.timeout.ms; read_committed consumers stop at offset %d",
 		t.GetProducerId(), t.GetTopic(), t.GetPartitionId(), human.Duration(milliseconds(t.GetAgeMs())), t.GetFirstOffset())
-}
-
-func blockedIDProblem(broker string, h *quorumv1.BrokerHealth) *Finding {
-	if len(h.GetBlockedTransactionalIds()) == 0 {
-		return nil
-	}
-	return finding.New(finding.Transaction,
-		next("if a newer build wrote the record, upgrade the broker; otherwise give the producer another id, and run `skiff txn hanging`. `skiff txn list --state Blocked` lists all such ids"),
-		"%s blocks the transactional id %q, because its last record is malformed", broker, h.GetBlockedTransactionalIds()[0])
-}
-
-// idMemoryProblem reports a budget with less than a sixteenth free.
-func idMemoryProblem(broker string, h *quorumv1.BrokerHealth) *Finding {
-	used, most := h.GetTransactionalIdBytes(), h.GetTransactionalIdBytesMax()
-	if used <= most-most/16 {
-		return nil
-	}
-	return finding.New(finding.Transaction, next("lower transactional.id.expiration.ms and restart the brokers, or give them more memory"),
-		"the transactional ids of %s use %d%% of their memory; when it is full, producers with a new id cannot start", broker, 100*used/max(most, 1))
 }

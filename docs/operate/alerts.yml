@@ -180,13 +180,13 @@ groups:
         annotations:
           summary: "An open transaction on {{ $labels.instance }} blocks read_committed consumers and compaction."
           command: skiff doctor
-      - alert: SkiffTransactionalIDsNearlyFull
-        expr: skiff_broker_transactional_id_bytes / skiff_broker_transactional_id_limit_bytes > 0.9
-        for: 5m
+      - alert: SkiffBrokerRefuses
+        expr: increase(skiff_broker_refusals_total{level="problem"}[6m]) > 0 # retention runs every 5 minutes
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} will soon refuse new transactional ids. Lower transactional.id.expiration.ms."
-          command: skiff txn list
+          summary: "{{ $labels.instance }} keeps refusing clients or failing a task: {{ $labels.reason }}."
+          command: skiff doctor
       - alert: SkiffHandlerPanicked
         expr: increase(skiff_handler_panics_total[1h]) > 0 or increase(skiff_broker_handler_panics_total[1h]) > 0
         for: 0m

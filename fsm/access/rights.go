@@ -9,6 +9,8 @@ type Rights struct {
 	client  authorizer.Client
 	request string
 	super   bool
+	// Denial is the last operation that Authorize has refused, or nil.
+	Denial *Event
 }
 
 // Unrestricted returns rights that allow everything and log nothing. A broker without an authorizer uses them.
@@ -29,6 +31,9 @@ func (r *Rights) Authorize(op authorizer.Operation, resource authorizer.Resource
 	event.NotEnforced = r.auditOnly()
 	r.checker.denials[resource.Type].Add(1)
 	r.checker.audit.Denied(event)
+	if !event.NotEnforced {
+		r.Denial = new(event)
+	}
 	return event.NotEnforced
 }
 

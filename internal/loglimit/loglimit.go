@@ -66,23 +66,33 @@ func New(logger hclog.Logger, interval time.Duration) Logger {
 func (l Logger) To(logger hclog.Logger) Logger { return Logger{logger: logger, limiter: l.limiter} }
 
 // Warn logs a warning, unless the same message was logged within the interval.
-func (l Logger) Warn(message string, args ...any) { l.log(l.logger.Warn, message, message, args) }
+func (l Logger) Warn(message string, args ...any) { l.log(hclog.Warn, "", message, args) }
 
 // WarnKind is like Warn, but limits each kind of the message separately. Kinds must come from a bounded set.
 func (l Logger) WarnKind(kind, message string, args ...any) {
-	l.log(l.logger.Warn, message+" "+kind, message, args)
+	l.log(hclog.Warn, kind, message, args)
 }
 
 // Error logs an error, unless the same message was logged within the interval.
-func (l Logger) Error(message string, args ...any) { l.log(l.logger.Error, message, message, args) }
+func (l Logger) Error(message string, args ...any) { l.log(hclog.Error, "", message, args) }
 
-func (l Logger) log(write func(string, ...any), key, message string, args []any) {
-	suppressed, ok := l.limiter.Allow(key)
+// Observer is a logger that needs every event, also the suppressed ones.
+type Observer interface {
+	// Observe returns the logger that writes the line.
+	Observe(level hclog.Level, kind, message string, args []any) hclog.Logger
+}
+
+func (l Logger) log(level hclog.Level, kind, message string, args []any) {
+	logger := l.logger
+	if o, ok := logger.(Observer); ok {
+		logger = o.Observe(level, kind, message, args)
+	}
+	suppressed, ok := l.limiter.Allow(message + kind)
 	if !ok {
 		return
 	}
 	if suppressed > 0 {
 		args = append(slices.Clip(args), "suppressed", suppressed)
 	}
-	write(message, args...)
+	logger.Log(level, message, args...)
 }

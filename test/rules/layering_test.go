@@ -62,6 +62,7 @@ var layers = []string{
 	"quorum",
 	"quorum/quorumtest",
 
+	"brokerd/refusal",
 	"brokerd/sasl",
 	"brokerd/recordbatch",
 	"brokerd/partlog",

@@ -20,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/kafka"
+	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/series"
 	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
@@ -92,8 +93,8 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 		return err
 	}
 	daemon.LogWarnings(ctx, logger, lowered)
-	settings := brokerConfig(cfg, memoryLimit, logger)
-	stores, err := secureListeners(cfg, &settings, logger)
+	settings := brokerConfig(cfg, memoryLimit, refusal.Watch(logger))
+	stores, err := secureListeners(cfg, &settings, settings.Logger)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ const (
 	Reassignment Kind = "reassignment"
 	Coordinator  Kind = "coordinator"
 	Transaction  Kind = "transaction"
+	Refusal      Kind = "refusal"
 	GivenUp      Kind = "given_up"
 	Clock        Kind = "clock"
 	Maintenance  Kind = "maintenance"
@@ -45,7 +46,7 @@ const (
 var causesFirst = []Kind{
 	TwoQuorums, RolledBack, Certificate, Refused, WrongCluster, NoMajority,
 	Version, Disk, LostDisk, Address, NodeDown, NotReady, Link,
-	Replication, Reassignment, Coordinator, Transaction, GivenUp, Clock, Maintenance, Group, Unchecked,
+	Replication, Reassignment, Coordinator, Transaction, Refusal, GivenUp, Clock, Maintenance, Group, Unchecked,
 }
 
 // Rank is lower for a cause than for its effects.

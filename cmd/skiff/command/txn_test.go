@@ -134,7 +134,7 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		damageCoordinator(t, c, "damaged", []byte("garbage"))
 		c.Start(c.Broker(1))
 		c.AwaitReady()
-		checkDoctor(t, c, finding.Transaction, "hangs in orders-0 (and 1 more)", "of producer ", `blocks the transactional id "damaged"`)
+		checkDoctor(t, c, finding.Transaction, "hangs in orders-0 (and 1 more)", "of producer ", "is malformed: transactional_id=damaged")
 		if out := expectExit(t, f.txnHanging(), "", exit.CodeOK, "Blocked"); strings.Count(out, "orders-") != 2 || strings.Contains(out, "live") {
 			t.Errorf("want the two hanging transactions:\n%s", out)
 		}
@@ -154,7 +154,7 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		checkDoctor(t, c, finding.Transaction, `(transactional id "damaged") hangs in orders-1`)
 		runAdvice(t, c, "commit", "", "orders-1")
 		checkCommitted(t, c, "damaged", "live")
-		checkDoctor(t, c, finding.Transaction, "skiff txn list --state Blocked")
+		checkDoctor(t, c, finding.Refusal, "skiff txn list --state Blocked")
 		f.format = output.JSON
 		expectExit(t, f.txnHanging(), "", exit.CodeOK, "[]")
 		if out := expectExit(t, f.txnList(), "--state Blocked", exit.CodeOK, `"transactional_id": "damaged"`); strings.Contains(out, "live") {
@@ -218,7 +218,7 @@ func TestDoctorSaysWhenTheMemoryForIDsIsFull(t *testing.T) {
 		if code != kerr.CoordinatorNotAvailable.Code {
 			t.Errorf("a new id gets the error code %d", code)
 		}
-		checkDoctor(t, c, finding.Transaction, "transactional.id.expiration.ms")
+		checkDoctor(t, c, finding.Refusal, "transactional.id.expiration.ms")
 		if err := begin(t, c, "old", 0).EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 			t.Errorf("an existing id cannot commit: %v", err)
 		}

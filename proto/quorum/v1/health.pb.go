@@ -411,19 +411,14 @@ type BrokerHealth struct {
 	HasAuthorizer bool `protobuf:"varint,20,opt,name=has_authorizer,json=hasAuthorizer,proto3" json:"has_authorizer,omitempty"`
 	// old_transactions has the first open transaction of each led partition, if it is 10 s old. The oldest comes first.
 	OldTransactions []*OldTransaction `protobuf:"bytes,21,rep,name=old_transactions,json=oldTransactions,proto3" json:"old_transactions,omitempty"`
-	// transactional_id_bytes is the memory of the transactional ids that this broker coordinates.
-	TransactionalIdBytes int64 `protobuf:"varint,22,opt,name=transactional_id_bytes,json=transactionalIdBytes,proto3" json:"transactional_id_bytes,omitempty"`
-	// transactional_id_bytes_max is the memory from which the broker refuses new transactional ids.
-	TransactionalIdBytesMax int64 `protobuf:"varint,23,opt,name=transactional_id_bytes_max,json=transactionalIdBytesMax,proto3" json:"transactional_id_bytes_max,omitempty"`
-	// blocked_transactional_ids lists the ids whose last record is malformed.
-	BlockedTransactionalIds []string `protobuf:"bytes,24,rep,name=blocked_transactional_ids,json=blockedTransactionalIds,proto3" json:"blocked_transactional_ids,omitempty"`
-	// missing_internal_topics lists the internal topics that a client has needed, but that lack brokers for their
-	// replication factor.
-	MissingInternalTopics []string `protobuf:"bytes,25,rep,name=missing_internal_topics,json=missingInternalTopics,proto3" json:"missing_internal_topics,omitempty"`
 	// traffic of the broker.
-	Traffic       *BrokerTraffic `protobuf:"bytes,26,opt,name=traffic,proto3" json:"traffic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Traffic *BrokerTraffic `protobuf:"bytes,26,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	// refusals lists what the broker has recently refused or failed to do, the most important first.
+	Refusals []*Refusal `protobuf:"bytes,27,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// refusals_omitted counts the reasons that did not fit into the report.
+	RefusalsOmitted int32 `protobuf:"varint,28,opt,name=refusals_omitted,json=refusalsOmitted,proto3" json:"refusals_omitted,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *BrokerHealth) Reset() {
@@ -547,39 +542,179 @@ func (x *BrokerHealth) GetOldTransactions() []*OldTransaction {
 	return nil
 }
 
-func (x *BrokerHealth) GetTransactionalIdBytes() int64 {
-	if x != nil {
-		return x.TransactionalIdBytes
-	}
-	return 0
-}
-
-func (x *BrokerHealth) GetTransactionalIdBytesMax() int64 {
-	if x != nil {
-		return x.TransactionalIdBytesMax
-	}
-	return 0
-}
-
-func (x *BrokerHealth) GetBlockedTransactionalIds() []string {
-	if x != nil {
-		return x.BlockedTransactionalIds
-	}
-	return nil
-}
-
-func (x *BrokerHealth) GetMissingInternalTopics() []string {
-	if x != nil {
-		return x.MissingInternalTopics
-	}
-	return nil
-}
-
 func (x *BrokerHealth) GetTraffic() *BrokerTraffic {
 	if x != nil {
 		return x.Traffic
 	}
 	return nil
+}
+
+func (x *BrokerHealth) GetRefusals() []*Refusal {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+func (x *BrokerHealth) GetRefusalsOmitted() int32 {
+	if x != nil {
+		return x.RefusalsOmitted
+	}
+	return 0
+}
+
+// Refusal describes the recent events of one reason. Its texts are printable.
+type Refusal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// reason is a log message, or the name of a Kafka error code. It is also a label of skiff_broker_refusals_total.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// severe is true for a failure of the broker, and for a limit that all clients share.
+	Severe bool `protobuf:"varint,2,opt,name=severe,proto3" json:"severe,omitempty"`
+	// ongoing is true if the cause still exists, or the last event is only seconds old.
+	Ongoing bool `protobuf:"varint,3,opt,name=ongoing,proto3" json:"ongoing,omitempty"`
+	// blocks_connections is true if the reason explains why a new connection fails.
+	BlocksConnections bool `protobuf:"varint,4,opt,name=blocks_connections,json=blocksConnections,proto3" json:"blocks_connections,omitempty"`
+	// count of the events. It is 0 for a state, such as missing signing keys.
+	Count int64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
+	// first_age_ms is the time since the first of them.
+	FirstAgeMs int64 `protobuf:"varint,6,opt,name=first_age_ms,json=firstAgeMs,proto3" json:"first_age_ms,omitempty"`
+	// last_age_ms is the time since the last of them.
+	LastAgeMs int64 `protobuf:"varint,7,opt,name=last_age_ms,json=lastAgeMs,proto3" json:"last_age_ms,omitempty"`
+	// example has the fields of a recent event, such as the client, the resource and the limit.
+	Example string `protobuf:"bytes,8,opt,name=example,proto3" json:"example,omitempty"`
+	// fix is the next step. It may be empty.
+	Fix string `protobuf:"bytes,9,opt,name=fix,proto3" json:"fix,omitempty"`
+	// command shows more, and changes nothing. It may be empty.
+	Command []string `protobuf:"bytes,10,rep,name=command,proto3" json:"command,omitempty"`
+	// topic of the example, or empty.
+	Topic string `protobuf:"bytes,11,opt,name=topic,proto3" json:"topic,omitempty"`
+	// partition of the example, such as orders-0, or empty.
+	Partition string `protobuf:"bytes,12,opt,name=partition,proto3" json:"partition,omitempty"`
+	// group of the example, or empty.
+	Group         string `protobuf:"bytes,13,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Refusal) Reset() {
+	*x = Refusal{}
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Refusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Refusal) ProtoMessage() {}
+
+func (x *Refusal) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
+func (*Refusal) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Refusal) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Refusal) GetSevere() bool {
+	if x != nil {
+		return x.Severe
+	}
+	return false
+}
+
+func (x *Refusal) GetOngoing() bool {
+	if x != nil {
+		return x.Ongoing
+	}
+	return false
+}
+
+func (x *Refusal) GetBlocksConnections() bool {
+	if x != nil {
+		return x.BlocksConnections
+	}
+	return false
+}
+
+func (x *Refusal) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Refusal) GetFirstAgeMs() int64 {
+	if x != nil {
+		return x.FirstAgeMs
+	}
+	return 0
+}
+
+func (x *Refusal) GetLastAgeMs() int64 {
+	if x != nil {
+		return x.LastAgeMs
+	}
+	return 0
+}
+
+func (x *Refusal) GetExample() string {
+	if x != nil {
+		return x.Example
+	}
+	return ""
+}
+
+func (x *Refusal) GetFix() string {
+	if x != nil {
+		return x.Fix
+	}
+	return ""
+}
+
+func (x *Refusal) GetCommand() []string {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *Refusal) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Refusal) GetPartition() string {
+	if x != nil {
+		return x.Partition
+	}
+	return ""
+}
+
+func (x *Refusal) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
 }
 
 // BrokerTraffic holds counters since the start of the process. Sizes are those of record batches as stored.
@@ -601,7 +736,7 @@ type BrokerTraffic struct {
 
 func (x *BrokerTraffic) Reset() {
 	*x = BrokerTraffic{}
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +748,7 @@ func (x *BrokerTraffic) String() string {
 func (*BrokerTraffic) ProtoMessage() {}
 
 func (x *BrokerTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[6]
+	mi := &file_quorum_v1_health_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +761,7 @@ func (x *BrokerTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerTraffic.ProtoReflect.Descriptor instead.
 func (*BrokerTraffic) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{6}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BrokerTraffic) GetConnections() int32 {
@@ -685,7 +820,7 @@ type OldTransaction struct {
 
 func (x *OldTransaction) Reset() {
 	*x = OldTransaction{}
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +832,7 @@ func (x *OldTransaction) String() string {
 func (*OldTransaction) ProtoMessage() {}
 
 func (x *OldTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[7]
+	mi := &file_quorum_v1_health_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +845,7 @@ func (x *OldTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldTransaction.ProtoReflect.Descriptor instead.
 func (*OldTransaction) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{7}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OldTransaction) GetTopic() string {
@@ -784,7 +919,7 @@ type DirectoryHealth struct {
 
 func (x *DirectoryHealth) Reset() {
 	*x = DirectoryHealth{}
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +931,7 @@ func (x *DirectoryHealth) String() string {
 func (*DirectoryHealth) ProtoMessage() {}
 
 func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[8]
+	mi := &file_quorum_v1_health_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +944,7 @@ func (x *DirectoryHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectoryHealth.ProtoReflect.Descriptor instead.
 func (*DirectoryHealth) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{8}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DirectoryHealth) GetPath() string {
@@ -895,7 +1030,7 @@ type TopicSize struct {
 
 func (x *TopicSize) Reset() {
 	*x = TopicSize{}
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1042,7 @@ func (x *TopicSize) String() string {
 func (*TopicSize) ProtoMessage() {}
 
 func (x *TopicSize) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[9]
+	mi := &file_quorum_v1_health_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1055,7 @@ func (x *TopicSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSize.ProtoReflect.Descriptor instead.
 func (*TopicSize) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{9}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TopicSize) GetTopic() string {
@@ -964,7 +1099,7 @@ type FetchFailure struct {
 
 func (x *FetchFailure) Reset() {
 	*x = FetchFailure{}
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1111,7 @@ func (x *FetchFailure) String() string {
 func (*FetchFailure) ProtoMessage() {}
 
 func (x *FetchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[10]
+	mi := &file_quorum_v1_health_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1124,7 @@ func (x *FetchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchFailure.ProtoReflect.Descriptor instead.
 func (*FetchFailure) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{10}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FetchFailure) GetLeaderId() int32 {
@@ -1070,7 +1205,7 @@ type ListenerCertificate struct {
 
 func (x *ListenerCertificate) Reset() {
 	*x = ListenerCertificate{}
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1217,7 @@ func (x *ListenerCertificate) String() string {
 func (*ListenerCertificate) ProtoMessage() {}
 
 func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[11]
+	mi := &file_quorum_v1_health_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1230,7 @@ func (x *ListenerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListenerCertificate.ProtoReflect.Descriptor instead.
 func (*ListenerCertificate) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{11}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListenerCertificate) GetListener() string {
@@ -1144,7 +1279,7 @@ type GivenUpRecords struct {
 
 func (x *GivenUpRecords) Reset() {
 	*x = GivenUpRecords{}
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1291,7 @@ func (x *GivenUpRecords) String() string {
 func (*GivenUpRecords) ProtoMessage() {}
 
 func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[12]
+	mi := &file_quorum_v1_health_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1304,7 @@ func (x *GivenUpRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GivenUpRecords.ProtoReflect.Descriptor instead.
 func (*GivenUpRecords) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{12}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GivenUpRecords) GetTopic() string {
@@ -1243,7 +1378,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1390,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[13]
+	mi := &file_quorum_v1_health_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1403,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{13}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FailedReplica) GetTopic() string {
@@ -1303,7 +1438,7 @@ type ReadMetadataRequest struct {
 
 func (x *ReadMetadataRequest) Reset() {
 	*x = ReadMetadataRequest{}
-	mi := &file_quorum_v1_health_proto_msgTypes[14]
+	mi := &file_quorum_v1_health_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1450,7 @@ func (x *ReadMetadataRequest) String() string {
 func (*ReadMetadataRequest) ProtoMessage() {}
 
 func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[14]
+	mi := &file_quorum_v1_health_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1463,7 @@ func (x *ReadMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataRequest.ProtoReflect.Descriptor instead.
 func (*ReadMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{14}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadMetadataRequest) GetAsOf() *AsOf {
@@ -1349,7 +1484,7 @@ type ReadMetadataResponse struct {
 
 func (x *ReadMetadataResponse) Reset() {
 	*x = ReadMetadataResponse{}
-	mi := &file_quorum_v1_health_proto_msgTypes[15]
+	mi := &file_quorum_v1_health_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1496,7 @@ func (x *ReadMetadataResponse) String() string {
 func (*ReadMetadataResponse) ProtoMessage() {}
 
 func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_health_proto_msgTypes[15]
+	mi := &file_quorum_v1_health_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1509,7 @@ func (x *ReadMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadMetadataResponse.ProtoReflect.Descriptor instead.
 func (*ReadMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_health_proto_rawDescGZIP(), []int{15}
+	return file_quorum_v1_health_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadMetadataResponse) GetData() []byte {
@@ -1399,7 +1534,7 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\fHealthReport\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12/\n" +
-	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xad\a\n" +
+	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xa7\x06\n" +
 	"\fBrokerHealth\x12!\n" +
 	"\fbroker_epoch\x18\x01 \x01(\x03R\vbrokerEpoch\x12<\n" +
 	"\vdirectories\x18\x02 \x03(\v2\x1a.quorum.v1.DirectoryHealthR\vdirectories\x12>\n" +
@@ -1415,12 +1550,26 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\n" +
 	"exit_error\x18\v \x01(\tR\texitError\x12%\n" +
 	"\x0ehas_authorizer\x18\x14 \x01(\bR\rhasAuthorizer\x12D\n" +
-	"\x10old_transactions\x18\x15 \x03(\v2\x19.quorum.v1.OldTransactionR\x0foldTransactions\x124\n" +
-	"\x16transactional_id_bytes\x18\x16 \x01(\x03R\x14transactionalIdBytes\x12;\n" +
-	"\x1atransactional_id_bytes_max\x18\x17 \x01(\x03R\x17transactionalIdBytesMax\x12:\n" +
-	"\x19blocked_transactional_ids\x18\x18 \x03(\tR\x17blockedTransactionalIds\x126\n" +
-	"\x17missing_internal_topics\x18\x19 \x03(\tR\x15missingInternalTopics\x122\n" +
-	"\atraffic\x18\x1a \x01(\v2\x18.quorum.v1.BrokerTrafficR\atraffic\"\xbc\x01\n" +
+	"\x10old_transactions\x18\x15 \x03(\v2\x19.quorum.v1.OldTransactionR\x0foldTransactions\x122\n" +
+	"\atraffic\x18\x1a \x01(\v2\x18.quorum.v1.BrokerTrafficR\atraffic\x12.\n" +
+	"\brefusals\x18\x1b \x03(\v2\x12.quorum.v1.RefusalR\brefusals\x12)\n" +
+	"\x10refusals_omitted\x18\x1c \x01(\x05R\x0frefusalsOmittedJ\x04\b\x16\x10\x1a\"\xea\x02\n" +
+	"\aRefusal\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06severe\x18\x02 \x01(\bR\x06severe\x12\x18\n" +
+	"\aongoing\x18\x03 \x01(\bR\aongoing\x12-\n" +
+	"\x12blocks_connections\x18\x04 \x01(\bR\x11blocksConnections\x12\x14\n" +
+	"\x05count\x18\x05 \x01(\x03R\x05count\x12 \n" +
+	"\ffirst_age_ms\x18\x06 \x01(\x03R\n" +
+	"firstAgeMs\x12\x1e\n" +
+	"\vlast_age_ms\x18\a \x01(\x03R\tlastAgeMs\x12\x18\n" +
+	"\aexample\x18\b \x01(\tR\aexample\x12\x10\n" +
+	"\x03fix\x18\t \x01(\tR\x03fix\x12\x18\n" +
+	"\acommand\x18\n" +
+	" \x03(\tR\acommand\x12\x14\n" +
+	"\x05topic\x18\v \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\f \x01(\tR\tpartition\x12\x14\n" +
+	"\x05group\x18\r \x01(\tR\x05group\"\xbc\x01\n" +
 	"\rBrokerTraffic\x12 \n" +
 	"\vconnections\x18\x01 \x01(\x05R\vconnections\x12\x1d\n" +
 	"\n" +
@@ -1522,7 +1671,7 @@ func file_quorum_v1_health_proto_rawDescGZIP() []byte {
 }
 
 var file_quorum_v1_health_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_quorum_v1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_quorum_v1_health_proto_goTypes = []any{
 	(DirectoryState)(0),          // 0: quorum.v1.DirectoryState
 	(FetchStep)(0),               // 1: quorum.v1.FetchStep
@@ -1532,46 +1681,48 @@ var file_quorum_v1_health_proto_goTypes = []any{
 	(*ListHealthResponse)(nil),   // 5: quorum.v1.ListHealthResponse
 	(*HealthReport)(nil),         // 6: quorum.v1.HealthReport
 	(*BrokerHealth)(nil),         // 7: quorum.v1.BrokerHealth
-	(*BrokerTraffic)(nil),        // 8: quorum.v1.BrokerTraffic
-	(*OldTransaction)(nil),       // 9: quorum.v1.OldTransaction
-	(*DirectoryHealth)(nil),      // 10: quorum.v1.DirectoryHealth
-	(*TopicSize)(nil),            // 11: quorum.v1.TopicSize
-	(*FetchFailure)(nil),         // 12: quorum.v1.FetchFailure
-	(*ListenerCertificate)(nil),  // 13: quorum.v1.ListenerCertificate
-	(*GivenUpRecords)(nil),       // 14: quorum.v1.GivenUpRecords
-	(*FailedReplica)(nil),        // 15: quorum.v1.FailedReplica
-	(*ReadMetadataRequest)(nil),  // 16: quorum.v1.ReadMetadataRequest
-	(*ReadMetadataResponse)(nil), // 17: quorum.v1.ReadMetadataResponse
-	(DialFailure)(0),             // 18: quorum.v1.DialFailure
-	(*AsOf)(nil),                 // 19: quorum.v1.AsOf
+	(*Refusal)(nil),              // 8: quorum.v1.Refusal
+	(*BrokerTraffic)(nil),        // 9: quorum.v1.BrokerTraffic
+	(*OldTransaction)(nil),       // 10: quorum.v1.OldTransaction
+	(*DirectoryHealth)(nil),      // 11: quorum.v1.DirectoryHealth
+	(*TopicSize)(nil),            // 12: quorum.v1.TopicSize
+	(*FetchFailure)(nil),         // 13: quorum.v1.FetchFailure
+	(*ListenerCertificate)(nil),  // 14: quorum.v1.ListenerCertificate
+	(*GivenUpRecords)(nil),       // 15: quorum.v1.GivenUpRecords
+	(*FailedReplica)(nil),        // 16: quorum.v1.FailedReplica
+	(*ReadMetadataRequest)(nil),  // 17: quorum.v1.ReadMetadataRequest
+	(*ReadMetadataResponse)(nil), // 18: quorum.v1.ReadMetadataResponse
+	(DialFailure)(0),             // 19: quorum.v1.DialFailure
+	(*AsOf)(nil),                 // 20: quorum.v1.AsOf
 }
 var file_quorum_v1_health_proto_depIdxs = []int32{
 	7,  // 0: quorum.v1.ReportHealthRequest.health:type_name -> quorum.v1.BrokerHealth
 	6,  // 1: quorum.v1.ListHealthResponse.reports:type_name -> quorum.v1.HealthReport
 	7,  // 2: quorum.v1.HealthReport.health:type_name -> quorum.v1.BrokerHealth
-	10, // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
-	12, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
-	13, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
-	14, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
-	15, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
-	9,  // 8: quorum.v1.BrokerHealth.old_transactions:type_name -> quorum.v1.OldTransaction
-	8,  // 9: quorum.v1.BrokerHealth.traffic:type_name -> quorum.v1.BrokerTraffic
-	0,  // 10: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
-	11, // 11: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
-	1,  // 12: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
-	18, // 13: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
-	19, // 14: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
-	2,  // 15: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
-	4,  // 16: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
-	16, // 17: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
-	3,  // 18: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
-	5,  // 19: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
-	17, // 20: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
-	18, // [18:21] is the sub-list for method output_type
-	15, // [15:18] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	11, // 3: quorum.v1.BrokerHealth.directories:type_name -> quorum.v1.DirectoryHealth
+	13, // 4: quorum.v1.BrokerHealth.fetch_failures:type_name -> quorum.v1.FetchFailure
+	14, // 5: quorum.v1.BrokerHealth.certificates:type_name -> quorum.v1.ListenerCertificate
+	15, // 6: quorum.v1.BrokerHealth.given_up:type_name -> quorum.v1.GivenUpRecords
+	16, // 7: quorum.v1.BrokerHealth.failed_replicas:type_name -> quorum.v1.FailedReplica
+	10, // 8: quorum.v1.BrokerHealth.old_transactions:type_name -> quorum.v1.OldTransaction
+	9,  // 9: quorum.v1.BrokerHealth.traffic:type_name -> quorum.v1.BrokerTraffic
+	8,  // 10: quorum.v1.BrokerHealth.refusals:type_name -> quorum.v1.Refusal
+	0,  // 11: quorum.v1.DirectoryHealth.state:type_name -> quorum.v1.DirectoryState
+	12, // 12: quorum.v1.DirectoryHealth.largest_topics:type_name -> quorum.v1.TopicSize
+	1,  // 13: quorum.v1.FetchFailure.step:type_name -> quorum.v1.FetchStep
+	19, // 14: quorum.v1.FetchFailure.failure:type_name -> quorum.v1.DialFailure
+	20, // 15: quorum.v1.ReadMetadataRequest.as_of:type_name -> quorum.v1.AsOf
+	2,  // 16: quorum.v1.HealthService.ReportHealth:input_type -> quorum.v1.ReportHealthRequest
+	4,  // 17: quorum.v1.HealthService.ListHealth:input_type -> quorum.v1.ListHealthRequest
+	17, // 18: quorum.v1.HealthService.ReadMetadata:input_type -> quorum.v1.ReadMetadataRequest
+	3,  // 19: quorum.v1.HealthService.ReportHealth:output_type -> quorum.v1.ReportHealthResponse
+	5,  // 20: quorum.v1.HealthService.ListHealth:output_type -> quorum.v1.ListHealthResponse
+	18, // 21: quorum.v1.HealthService.ReadMetadata:output_type -> quorum.v1.ReadMetadataResponse
+	19, // [19:22] is the sub-list for method output_type
+	16, // [16:19] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_health_proto_init() }
@@ -1587,7 +1738,7 @@ func file_quorum_v1_health_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_health_proto_rawDesc), len(file_quorum_v1_health_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -566,7 +566,11 @@ type StatusResponse struct {
 	// joining is set on an empty node that asks to join, after a rejoin or with auto-join. It says what the node waits for.
 	Joining string `protobuf:"bytes,71,opt,name=joining,proto3" json:"joining,omitempty"`
 	// wiped is true on an empty node if a member of a quorum has recently expected it to have another directory.
-	Wiped         bool `protobuf:"varint,72,opt,name=wiped,proto3" json:"wiped,omitempty"`
+	Wiped bool `protobuf:"varint,72,opt,name=wiped,proto3" json:"wiped,omitempty"`
+	// history_error says why the node cannot write its history, or is empty.
+	HistoryError string `protobuf:"bytes,95,opt,name=history_error,json=historyError,proto3" json:"history_error,omitempty"`
+	// archive_error says why the last attempt to archive a snapshot failed, or is empty.
+	ArchiveError  string `protobuf:"bytes,96,opt,name=archive_error,json=archiveError,proto3" json:"archive_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -893,6 +897,20 @@ func (x *StatusResponse) GetWiped() bool {
 		return x.Wiped
 	}
 	return false
+}
+
+func (x *StatusResponse) GetHistoryError() string {
+	if x != nil {
+		return x.HistoryError
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetArchiveError() string {
+	if x != nil {
+		return x.ArchiveError
+	}
+	return ""
 }
 
 // Observer describes a broker's progress in the metadata log, based on its heartbeats.
@@ -2252,7 +2270,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x91\f\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xdb\f\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -2300,7 +2318,9 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\vrolled_back\x18< \x01(\tR\n" +
 	"rolledBack\x12\x18\n" +
 	"\ajoining\x18G \x01(\tR\ajoining\x12\x14\n" +
-	"\x05wiped\x18H \x01(\bR\x05wipedJ\x04\b\x1a\x10\x1b\"\xdf\x01\n" +
+	"\x05wiped\x18H \x01(\bR\x05wiped\x12#\n" +
+	"\rhistory_error\x18_ \x01(\tR\fhistoryError\x12#\n" +
+	"\rarchive_error\x18` \x01(\tR\farchiveErrorJ\x04\b\x1a\x10\x1b\"\xdf\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +

@@ -38,8 +38,8 @@ healthy:
   skiff_broker_log_dir_reserve_bytes{dir="/data"}: 1000
   skiff_broker_log_dir_full{dir="/data"}: 0
   skiff_broker_oldest_transaction_age_seconds: 60
-  skiff_broker_transactional_id_bytes: 80
-  skiff_broker_transactional_id_limit_bytes: 100
+  skiff_broker_refusals_total{level="problem",reason="cannot accept connections"}: 3
+  skiff_broker_refusals_total{level="note",reason="MESSAGE_TOO_LARGE"}: 0+9x60
   kafka_consumergroup_lag_sum{consumergroup="g",topic="t"}: 100+1x80 # it grows with the traffic
   skiff_consumergroup_lag_seconds{consumergroup="g",topic="t"}: 5
   skiff_consumergroup_lag_unknown_partitions{consumergroup="g",topic="t"}: 0
@@ -102,7 +102,7 @@ cases:
       skiff_consumergroup_lag_seconds{consumergroup="g",topic="t",instance="new:1"}: _x12 720+60x10
   - {fires: SkiffConsumerLagUnknown, quiet: 14, minute: 15, series: {'skiff_consumergroup_lag_unknown_partitions{consumergroup="g",topic="t"}': 1}}
   - {fires: SkiffTransactionOpenTooLong, quiet: 2, minute: 3, series: {skiff_broker_oldest_transaction_age_seconds: 900+60x3}}
-  - {fires: SkiffTransactionalIDsNearlyFull, quiet: 4, minute: 5, series: {skiff_broker_transactional_id_bytes: 91}}
+  - {fires: SkiffBrokerRefuses, quiet: 10, minute: 11, series: {'skiff_broker_refusals_total{level="problem",reason="cannot accept connections"}': 0+1x11}}
   - {fires: SkiffHandlerPanicked, minute: 1, series: {skiff_handler_panics_total: 0 1}}
   - {fires: SkiffHandlerPanicked, minute: 1, series: {skiff_broker_handler_panics_total: 0 1}}
   - {fires: SkiffBalancerStuck, quiet: 14, minute: 15, series: {skiff_balancer_problems: 1}}

@@ -1,0 +1,82 @@
+package kafka
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/refusal"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/wire"
+)
+
+// subject is what a request was about, as far as its response does not show that.
+type subject struct {
+	group, transactionalID string
+	// denial is the last operation that the ACLs denied, or nil.
+	denial *access.Event
+}
+
+// groupLookups are the requests for which GROUP_ID_NOT_FOUND is an answer, and not a refusal.
+var groupLookups = []kmsg.Key{kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.OffsetFetch, kmsg.DeleteGroups}
+
+// refuse adds an event of this connection to the broker's refusals, without a log line.
+func (c *conn) refuse(reason string, fields ...any) {
+	c.server.refusals.Add(refusal.Event{Reason: reason, Fields: append(fields, "client", c.peer, "listener", c.listener)})
+}
+
+// reportErrors adds each error code of a response to the broker's refusals, once. Other brokers and `skiff doctor` report
+// the failures of their requests themselves.
+func (c *conn) reportErrors(header wire.RequestHeader, about subject, resp kmsg.Response) {
+	if isUnknownApiVersions(header) || header.ClientID == "skiff-doctor" || c.isFollower(header) ||
+		header.Key == kmsg.AddPartitionsToTxn.Int16() && c.isTransactionPeer(header) {
+		return
+	}
+	var seen []int16
+	eachError(resp, func(code int16, parent, item reflect.Value) {
+		if slices.Contains(seen, code) {
+			return
+		}
+		seen = append(seen, code)
+		key, event := kmsg.Key(header.Key), refusal.Event{Reason: errorName(code)}
+		if refusal.Omits(event.Reason) || code == kerr.GroupIDNotFound.Code && slices.Contains(groupLookups, key) {
+			return
+		}
+		topic := cmp.Or(c.server.topicOf(item), c.server.topicOf(parent))
+		if code == kerr.UnknownTopicOrPartition.Code && (key == kmsg.Metadata || key == kmsg.Produce) {
+			image := c.server.config.Image
+			event.Holds = func() bool { _, exists := image().TopicByName(topic); return !exists }
+		}
+		event.Fields = []any{"request", apiNames()[key], "client", c.peer, "principal", c.principal, "listener", c.listener}
+		if d := about.denial; d != nil {
+			event.Fields = append(event.Fields, "denied", d.Operation, "resource", d.Resource, "reason", d.Reason)
+		}
+		event.Fields = append(event.Fields, "topic", topic, "partition", fieldText(item, "Partition"), "name", fieldText(item, "ResourceName"),
+			"group", cmp.Or(fieldText(item, "Group"), about.group), "transactional_id", about.transactionalID,
+			"error", fieldText(item, "ErrorMessage"), "client_id", header.ClientID)
+		c.server.refusals.Add(event)
+	})
+}
+
+// topicOf returns the topic that a part of a response names, or "".
+func (s *Server) topicOf(v reflect.Value) string {
+	name := fieldText(v, "Topic")
+	if id := v.FieldByName("TopicID"); name == "" && id.IsValid() && s.isOpen() {
+		raw, _ := id.Interface().([16]byte)
+		return topicName(s.config.Image(), fsm.UUID(raw))
+	}
+	return name
+}
+
+// fieldText returns "" if the struct lacks the field, or if it is nil.
+func fieldText(v reflect.Value, name string) string {
+	if f := reflect.Indirect(v.FieldByName(name)); f.IsValid() {
+		return fmt.Sprint(f)
+	}
+	return ""
+}

@@ -1,0 +1,119 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/advice"
+	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
+	"github.com/skiffmq/skiff/internal/sleep"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// refusalDelay is the time that a broker gets to report a new refusal. It sends one within 250 ms.
+const refusalDelay = 500 * time.Millisecond
+
+// refusals returns one finding for each reason and subject that brokers report, with the example of the first broker.
+func (s *brokerSurvey) refusals() (list []*Finding) {
+	byReason := map[string]*Finding{}
+	for _, b := range s.brokers {
+		for _, r := range b.current().GetRefusals() {
+			f := b.refusalFinding(r)
+			if key := fmt.Sprintln(f.Level, r.GetReason(), f.Topic, f.Partitions, f.Group); byReason[key] != nil {
+				byReason[key].Brokers = append(byReason[key].Brokers, b.ID)
+			} else {
+				list, byReason[key] = append(list, f), f
+			}
+		}
+		if n := b.current().GetRefusalsOmitted(); n > 0 {
+			list = append(list, finding.Note(finding.Refusal, next("the metric skiff_broker_refusals_total has all"), "%s has %d more reasons than fit into its report", b.name(), n).Of(b.ID))
+		}
+	}
+	for _, f := range list {
+		if len(f.Brokers) > 1 {
+			f.Cause += "; these brokers report it too: " + ids(f.Brokers[1:])
+		}
+	}
+	return list
+}
+
+// refusalFinding repeats what the broker has observed, so it is also true for a reason that this build does not know.
+func (b *probedBroker) refusalFinding(r *quorumv1.Refusal) *Finding {
+	cause := b.name() + " reports: " + r.GetReason()
+	ago := func(ms int64) string { return human.Duration(max(milliseconds(ms)+b.healthAge, time.Second)) }
+	if r.GetCount() == 1 {
+		cause += fmt.Sprintf(" (once, %s ago)", ago(r.GetLastAgeMs()))
+	} else if r.GetCount() > 1 {
+		cause += fmt.Sprintf(" (%d times in the last %s, last %s ago)", r.GetCount(), ago(r.GetFirstAgeMs()), ago(r.GetLastAgeMs()))
+	}
+	if r.GetExample() != "" {
+		cause += ": " + r.GetExample()
+	}
+	step := advice.Step{Fix: r.GetFix()}.Or(next("correct what the message names; the log of %s or of the client may have more", b.name()))
+	if len(r.GetCommand()) > 0 {
+		step = next("%s; see %s", step, advice.Args(r.GetCommand()))
+	}
+	f := finding.Note(finding.Refusal, step, "%s", cause).Of(b.ID)
+	if r.GetSevere() && r.GetOngoing() {
+		f.Level = finding.LevelWarning
+	}
+	if f.Topic, f.Group = r.GetTopic(), r.GetGroup(); f.Topic == "" && r.GetPartition() != "" {
+		f.Partitions = []string{r.GetPartition()}
+	}
+	return f
+}
+
+// connectionRefusal returns the limit at which the broker refuses new connections now, or nil. b may be nil.
+func (b *probedBroker) connectionRefusal() *Finding {
+	if b == nil {
+		return nil
+	}
+	for _, r := range b.current().GetRefusals() {
+		if r.GetBlocksConnections() && r.GetOngoing() {
+			return b.refusalFinding(r)
+		}
+	}
+	return nil
+}
+
+// awaitRefusals reads the reports of a node again if a running broker has dropped a probe without a reported reason. The
+// probe may have been the first connection above a limit.
+func (s *brokerSurvey) awaitRefusals(ctx context.Context, quorum *client.Client, node *Node) error {
+	unexplained := slices.ContainsFunc(s.brokers, func(b *probedBroker) bool {
+		return b.Active() && b.connectionRefusal() == nil && slices.ContainsFunc(b.probes, listenerProbe.dropped)
+	})
+	if !unexplained || !sleep.For(ctx, refusalDelay) {
+		return nil
+	}
+	reports, err := quorum.ListHealth(ctx, node.Address)
+	for _, r := range reports {
+		if b := s.broker(r.GetBrokerId()); b != nil && r.GetHealth().GetBrokerEpoch() == b.Epoch && milliseconds(r.GetAgeMs()) <= healthAgeMax {
+			b.health, b.healthAge = r.GetHealth(), milliseconds(r.GetAgeMs())
+		}
+	}
+	return err
+}
+
+// dropped reports whether the probe reached the port, and then failed for another reason than a certificate.
+func (p listenerProbe) dropped() bool {
+	return p.connected && p.err != nil && certificateProblem("", "", client.DialFailureOf(p.err), "") == nil
+}
+
+// failingTasks returns the background tasks of quorum nodes that fail. The quorum works without them.
+func (s Quorum) failingTasks() (list []*Finding) {
+	for _, n := range s.Nodes {
+		if failure := n.result.Status.GetHistoryError(); failure != "" {
+			list = append(list, finding.New(finding.Refusal, next("check the free space and the permissions of its data directory"),
+				"%s cannot write its history, which delays its snapshots: %s", n.name(), failure))
+		}
+		if failure := n.result.Status.GetArchiveError(); failure != "" {
+			list = append(list, finding.New(finding.Refusal, next("check snapshot.archive.dir of that node; until its next attempt succeeds, use `skiff snapshot save FILE`"),
+				"%s cannot archive snapshots: %s", n.name(), failure))
+		}
+	}
+	return list
+}
