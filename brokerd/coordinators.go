@@ -14,12 +14,9 @@ import (
 // applyCoordinators, so it can be created later.
 func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
 	budgets, logger := BudgetsFor(b.cfg.MemoryLimit), b.logger.Named("txn")
-	nextConnection := func() uint64 { return b.server.NextConnection() }
-	groupLimits := b.cfg.Groups
-	groupLimits.TransactionTimeoutMax = b.cfg.Transactions.TimeoutMax
 	b.groups = group.New(group.Config{
-		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: groupLimits, Static: b.cfg.Topics, CommitTimeout: b.cfg.CommitTimeout,
-		MemberBytesMax: budgets.Groups, NextConnection: nextConnection, Logger: b.logger.Named("group"),
+		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Groups, Static: b.cfg.Topics, CommitTimeout: b.cfg.CommitTimeout,
+		MemberBytesMax: budgets.Groups, Logger: b.logger.Named("group"),
 	})
 	peers := txn.Peers{
 		NodeID: b.cfg.NodeID, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial, Security: b.cfg.interBrokerSecurity(), Image: b.metadata.Image, Logger: logger,
@@ -29,7 +26,6 @@ func (b *Broker) assembleCoordinators() *txn.MarkerWriter {
 	b.transactions = txn.New(txn.Config{
 		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Transactions, BytesMax: budgets.Transactions, SendMarkers: b.markers.Send, Logger: logger,
 		NextProducerID: func(ctx context.Context) (int64, error) { return b.server.NextProducerID(ctx) },
-		NextConnection: nextConnection,
 	})
 	b.verifier = txn.NewVerifier(peers, b.transactions.Verify)
 	b.lag = lag.New(lag.Config{

@@ -35,9 +35,7 @@ type Config struct {
 	MemberBytesMax int64
 	// CommitTimeout is how long a commit waits for the in-sync replicas (offsets.commit.timeout.ms). Default 5 s.
 	CommitTimeout time.Duration
-	// NextConnection returns the number of the next connection that the broker accepts.
-	NextConnection func() uint64
-	Logger         hclog.Logger
+	Logger        hclog.Logger
 }
 
 // Coordinator coordinates the groups whose partitions this broker leads.
@@ -70,14 +68,13 @@ func New(cfg Config) *Coordinator {
 		s := topicconfig.OfGroup(img, cfg.Static, group)
 		return consumer.Timeouts{Session: s.SessionTimeout, Heartbeat: s.HeartbeatInterval, Assignment: s.AssignmentInterval}
 	}
+	senders := shard.NewSenders(budget.limit)
 	c.shards = shard.NewSet(shard.Config{
 		Topic: fsm.OffsetsTopic, PartitionOf: PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
 		Refuse: state.Refuse, WhileLoading: whileLoading, RunJob: c.runJob,
 		NewMachine: func(fsm.PartitionID, int32) machine.Machine {
 			groups := state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
-			if cfg.NextConnection != nil {
-				groups.FirstConnection = cfg.NextConnection()
-			}
+			groups.Late = senders.Late
 			return groups
 		},
 	})
@@ -106,7 +103,7 @@ func (c *Coordinator) Close() { c.shards.Close() }
 // the whole rebalance. If this broker does not coordinate the group or may have been replaced, the response is
 // NOT_COORDINATOR. It is nil for a late [state.TxnCommit], and the caller must then close the connection.
 func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Call) kmsg.Response {
-	s := c.shards.Find(group)
+	s := c.shards.FindFor(ctx, group, &call)
 	if s == nil || s.Isolated() {
 		return state.Refuse(call.Request, kerr.NotCoordinator)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -53,6 +54,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, c *call, req *kmsg.TxnOffs
 	} else {
 		committed = s.authorizedGroupRequest(ctx, c, req.Group, &groupstate.TxnCommit{TxnOffsetCommitRequest: known, Verification: verification})
 	}
+	c.conn.sentAfter = time.Now()
 	if committed == nil {
 		return nil, errLateRequest
 	}

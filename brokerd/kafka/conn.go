@@ -53,6 +53,8 @@ type conn struct {
 	peer string
 	// number counts the server's connections from 1, in the order in which it accepted them (I28).
 	number uint64
+	// sentAfter is machine.Call.SentAfter for the next request.
+	sentAfter time.Time
 	identity
 	// security is nil on a PLAINTEXT listener. tls is set after the handshake, and writes to tlsSocket.
 	security  *securedListener
@@ -121,6 +123,7 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 	return &conn{
 		server: s, nc: nc, listener: listener, number: s.accepted.Add(1), identity: identity{principal: anonymous}, security: s.secured[listener],
 		peer: nc.RemoteAddr().String(), address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
+		sentAfter: time.Now(),
 	}
 }
 

@@ -47,7 +47,7 @@ func (s *Server) authorizedGroupRequest(ctx context.Context, c *call, group stri
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
 	// Kafka reports the host with a leading slash, as Java's InetAddress prints it.
-	groupCall := machine.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host, Connection: c.conn.number}
+	groupCall := machine.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host, Connection: c.conn.number, SentAfter: c.conn.sentAfter}
 	switch req.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
 		// These can wait for minutes. The coordinator copies what it needs and counts it against its own budget.

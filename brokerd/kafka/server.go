@@ -270,7 +270,7 @@ func (s *Server) logEnd(c *conn, err error) {
 		s.logger.Trace("connection ended", "client", c.peer, "reason", err)
 		return
 	}
-	if errors.Is(err, errLateRequest) { // also the normal result of a coordinator's move
+	if errors.Is(err, errLateRequest) { // the client has already retried
 		s.logger.Debug("connection closed", "client", c.peer, "reason", err)
 		return
 	}

@@ -18,7 +18,7 @@ const verifyTimeout = time.Second
 
 // errLateRequest closes the connection of a request that a coordinator has not executed (I28). A client that is still
 // waiting connects again and retries.
-var errLateRequest = errors.New("a transactional request may be late, because its producer has used a newer connection or its coordinator has moved")
+var errLateRequest = errors.New("a transactional request is late, because its producer has used a newer connection")
 
 // authorizeTransaction reports whether the guard's operation is allowed on a transactional id.
 func (c *call) authorizeTransaction(id string) bool {
@@ -28,7 +28,8 @@ func (c *call) authorizeTransaction(id string) bool {
 
 // transactionRequest passes a request to the transaction coordinator. The caller has called authorizeTransaction.
 func (s *Server) transactionRequest(ctx context.Context, c *call, id string, req kmsg.Request) (kmsg.Response, error) {
-	resp := s.config.Transactions.Handle(ctx, id, machine.Call{Request: req, Connection: c.conn.number})
+	resp := s.config.Transactions.Handle(ctx, id, machine.Call{Request: req, Connection: c.conn.number, SentAfter: c.conn.sentAfter})
+	c.conn.sentAfter = time.Now()
 	if resp == nil {
 		return nil, errLateRequest
 	}
@@ -56,9 +57,6 @@ func finalRefusal(refusal *kerr.Error, abortable bool) *kerr.Error {
 		return nil
 	}
 }
-
-// NextConnection returns the number of the next connection that the server accepts.
-func (s *Server) NextConnection() uint64 { return s.accepted.Load() + 1 }
 
 // NextProducerID returns a producer id that is unique in the cluster. It waits for the controller if necessary.
 func (s *Server) NextProducerID(ctx context.Context) (int64, error) { return s.producerIDs.next(ctx) }

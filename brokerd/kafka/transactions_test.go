@@ -28,7 +28,6 @@ func (ts *testServer) addTransactions(tb testing.TB, config *Config) {
 	config.Transactions = txn.New(txn.Config{
 		NodeID: 1, Replicas: ts.replicas, Logger: hclog.NewNullLogger(),
 		NextProducerID: func(ctx context.Context) (int64, error) { return ts.NextProducerID(ctx) },
-		NextConnection: func() uint64 { return ts.NextConnection() },
 		SendMarkers:    func(context.Context, state.Decision) error { return nil },
 	})
 	config.Verifier = txn.NewVerifier(txn.Peers{NodeID: 1, Image: ts.image, Logger: config.Logger}, config.Transactions.Verify)

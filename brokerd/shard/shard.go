@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,6 +19,7 @@ type Shard struct {
 	cfg         *Config
 	id          fsm.PartitionID
 	leaderEpoch int32
+	started     time.Time
 	logger      hclog.Logger
 	// image is the newest metadata image. imageChanged has a buffer of one.
 	image        *atomic.Pointer[fsm.Image]
@@ -36,7 +38,7 @@ type Shard struct {
 
 func newShard(set *Set, id fsm.PartitionID, leaderEpoch int32) *Shard {
 	s := &Shard{
-		cfg: &set.cfg, id: id, leaderEpoch: leaderEpoch, image: &set.image, imageChanged: make(chan struct{}, 1),
+		cfg: &set.cfg, id: id, leaderEpoch: leaderEpoch, started: time.Now(), image: &set.image, imageChanged: make(chan struct{}, 1),
 		logger: set.cfg.Logger.With("topic", set.cfg.Topic, "partition", id.Partition, "leader_epoch", leaderEpoch),
 	}
 	s.life, s.resign = context.WithCancel(context.Background())

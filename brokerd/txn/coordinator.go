@@ -41,17 +41,16 @@ type Config struct {
 	// SendMarkers returns when each partition has a replicated marker or needs none, or when the context is done. Its
 	// metadata must be at least as new as the last image of [Coordinator.Apply], or a new topic would seem deleted.
 	SendMarkers func(context.Context, state.Decision) error
-	// NextConnection returns the number of the next connection that the broker accepts.
-	NextConnection func() uint64
-	Logger         hclog.Logger
+	Logger      hclog.Logger
 }
 
 // Coordinator coordinates the transactional ids whose partitions this broker leads.
 type Coordinator struct {
-	cfg    Config
-	shards *shard.Set
-	budget *budget
-	log    loglimit.Logger
+	cfg     Config
+	shards  *shard.Set
+	senders *shard.Senders
+	budget  *budget
+	log     loglimit.Logger
 	// blocked, commits and aborts are read by Stats.
 	blocked         blockedIDs
 	commits, aborts atomic.Int64
@@ -61,6 +60,7 @@ type Coordinator struct {
 func New(cfg Config) *Coordinator {
 	c := &Coordinator{cfg: cfg, log: loglimit.New(cfg.Logger, loglimit.DefaultInterval)}
 	c.budget = newBudget(cmp.Or(cfg.BytesMax, defaultBytes), c.log)
+	c.senders = shard.NewSenders(cmp.Or(cfg.BytesMax, defaultBytes))
 	c.shards = shard.NewSet(shard.Config{
 		Topic: fsm.TransactionsTopic, PartitionOf: group.PartitionOf, NodeID: cfg.NodeID, Replicas: cfg.Replicas, Logger: cfg.Logger,
 		NewMachine: c.newMachine, RunJob: c.runJob, Refuse: state.Refuse,
@@ -71,7 +71,7 @@ func New(cfg Config) *Coordinator {
 
 func (c *Coordinator) newMachine(_ fsm.PartitionID, leaderEpoch int32) machine.Machine {
 	return state.New(state.Config{
-		Limits: c.cfg.Limits, Budget: c.budget, CoordinatorEpoch: leaderEpoch, FirstConnection: c.cfg.NextConnection(),
+		Limits: c.cfg.Limits, Budget: c.budget, CoordinatorEpoch: leaderEpoch, Late: c.senders.Late,
 		OffsetsTopic: fsm.OffsetsTopic, GroupPartition: group.PartitionOf, Blocked: c.blocked.add,
 	})
 }
@@ -114,7 +114,7 @@ func (c *Coordinator) Handle(ctx context.Context, id string, call machine.Call) 
 	if id == "" {
 		return state.Refuse(call.Request, kerr.InvalidRequest)
 	}
-	s := c.shards.Find(id)
+	s := c.shards.FindFor(ctx, id, &call)
 	if s == nil || s.Isolated() {
 		return state.Refuse(call.Request, kerr.NotCoordinator)
 	}

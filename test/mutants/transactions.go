@@ -21,8 +21,8 @@ var earlyMarkers = []Edit{
 var transactions = Suite{
 	Name: "transactions", Package: "./test/transactions", Args: []string{"-seeds", "6"}, Timeout: 10 * time.Minute,
 	Edits: append([]Edit{
-		unless("brokerd/txn/state/waiter.go", "case %s && ", "w.call.Connection < e.connection", "late request"),
-		unless("brokerd/group/state/transaction.go", "&& %s:", "c.Connection < known.connection", "late offsets"),
+		unless("brokerd/txn/state/waiter.go", "&& %s:", "s.cfg.Late(w.producer.id, w.producer.epoch, w.call.Connection)", "late request"),
+		unless("brokerd/group/state/transaction.go", "&& %s {", "s.Late(req.ProducerID, req.ProducerEpoch, c.Connection)", "late offsets"),
 		unless(markerFile, "&& %s {", "from.PrepareOffset <= last.prepareOffset", "late marker"),
 		unless("brokerd/partlog/verification.go", "|| %s ||", "v.entry != ps.verifying[h.ProducerID]", "verification entry"),
 		before("brokerd/partlog/transactions.go", "u := l.undecided.Load()\n\tfirst := u.oldestOpen", "last stable offset", "return high"),

@@ -8,6 +8,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -68,6 +69,8 @@ type broker struct {
 	reported string
 	// connections is the number of the last connection of a client.
 	connections uint64
+	// senders has an entry for the topic of each coordinator.
+	senders map[string]*shard.Senders
 }
 
 // disk is the directory of one replica, with the checker's copy of its records.
@@ -114,6 +117,7 @@ type sessionState struct {
 }
 
 func (b *broker) boot() {
+	b.senders = map[string]*shard.Senders{fsm.TransactionsTopic: shard.NewSenders(1 << 20), fsm.OffsetsTopic: shard.NewSenders(1 << 20)}
 	b.start()
 	b.incarnation = b.s.uuid()
 	b.img, b.life, b.applying, b.stream = b.logged, lifecycle.New(), false, nil

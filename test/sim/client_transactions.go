@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -31,7 +32,12 @@ type client struct {
 	proc
 	s           *Sim
 	connections map[int32]dialed
+	// visits has the broker of the last request to each partition.
+	visits map[fsm.PartitionID]visit
 }
+
+// visit is a series of requests to one broker. number rises when the client turns to another broker.
+type visit struct{ broker, number int32 }
 
 // dialed is a connection to one process of a broker.
 type dialed struct{ number, life uint64 }
@@ -49,10 +55,12 @@ type request struct {
 	topic     string
 	partition int32
 	serve     func(destination, responder)
+	// keepsEpoch is the result of shard.KeepsEpoch.
+	keepsEpoch bool
 }
 
 func (s *Sim) newClient(p proc) *client {
-	c := &client{proc: p, s: s, connections: map[int32]dialed{}}
+	c := &client{proc: p, s: s, connections: map[int32]dialed{}, visits: map[fsm.PartitionID]visit{}}
 	c.start()
 	return c
 }
@@ -69,7 +77,7 @@ func (c *client) after(d time.Duration, step func()) {
 // toCoordinator returns a request for the coordinator of a transactional id or of a group.
 func toCoordinator(topic, key string, req kmsg.Request) request {
 	return request{
-		what: kmsg.NameForKey(req.Key()), topic: topic, partition: group.PartitionOf(key, internalPartitions),
+		what: kmsg.NameForKey(req.Key()), topic: topic, partition: group.PartitionOf(key, internalPartitions), keepsEpoch: shard.KeepsEpoch(req),
 		serve: func(at destination, respond responder) { at.broker.submit(at.id, req, at.connection, respond) },
 	}
 }
@@ -86,13 +94,27 @@ func (c *client) send(r request, done responder) {
 		c.connections[b.id] = dialed{b.connections, b.proc.life}
 	}
 	at := destination{id, b, c.connections[b.id].number}
-	c.s.post(&c.proc, b, func(respond responder) { r.serve(at, respond) }, func(resp kmsg.Response, err error) {
+	c.s.post(&c.proc, b, c.arrival(r, at), func(resp kmsg.Response, err error) {
 		c.s.tracef("%s: %s at %s on connection %d: %v", c.name, r.what, b.name, at.connection, brief(err))
 		if errors.Is(err, errNoAnswer) || errors.Is(err, errDisconnected) {
 			delete(c.connections, b.id)
 		}
 		done(resp, err)
 	})
+}
+
+// arrival returns what the broker does with a request. shard.Set.FindFor drops it if its connection ends in time. The
+// simulator grants that only where ADR 0110 needs it: the client has gone to another broker, and the coordinator is new.
+func (c *client) arrival(r request, at destination) func(responder) {
+	if last := c.visits[at.id]; last.broker != at.broker.id {
+		c.visits[at.id] = visit{at.broker.id, last.number + 1}
+	}
+	sent, before := c.visits[at.id], at.broker.coordinatorOf(at.id)
+	return func(respond responder) {
+		if !r.keepsEpoch || c.visits[at.id] == sent || at.broker.coordinatorOf(at.id) == before {
+			r.serve(at, respond)
+		}
+	}
 }
 
 // brief leaves out the long descriptions of package kerr.

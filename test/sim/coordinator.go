@@ -83,15 +83,18 @@ func (h *hosted) startCoordinator(leaderEpoch int32, written int64) {
 }
 
 func (h *hosted) newMachine(leaderEpoch int32) machine.Machine {
-	s, first := h.b.s, h.b.s.plant.connection(h.b.connections+1)
+	s, senders := h.b.s, h.b.senders[h.topic]
+	late := func(producerID int64, epoch int16, connection uint64) bool {
+		return connection != deposedConnection && senders.Late(producerID, epoch, connection)
+	}
 	if h.topic == fsm.TransactionsTopic {
 		return txnstate.New(txnstate.Config{
-			Budget: unlimited[txnstate.Account]{}, CoordinatorEpoch: leaderEpoch, FirstConnection: first,
+			Budget: unlimited[txnstate.Account]{}, CoordinatorEpoch: leaderEpoch, Late: late,
 			OffsetsTopic: fsm.OffsetsTopic, GroupPartition: group.PartitionOf,
 		})
 	}
 	groups := groupstate.New(groupLimits(), unlimited[string]{}, rand.New(rand.NewPCG(s.rnd.Uint64(), 0)))
-	groups.FirstConnection = first
+	groups.Late = late
 	return groups
 }
 

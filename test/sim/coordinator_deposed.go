@@ -10,6 +10,9 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
+// deposedConnection is the number of all connections to a deposed coordinator. No request on it counts as late.
+const deposedConnection = math.MaxUint64
+
 // succession is the newest coordinator of a partition, and the one before it.
 //
 // A broker that is cut off keeps its coordinator, but random faults seldom bring the one dangerous request there. So the
@@ -43,7 +46,7 @@ func (b *broker) submit(id fsm.PartitionID, req kmsg.Request, connection uint64,
 
 // answerFromMemory returns the response of a coordinator whose writes fail and whose jobs never finish, or nil.
 func (c *coordinator) answerFromMemory(req kmsg.Request) (resp kmsg.Response) {
-	m, now, call := c.driver.Machine, c.h.b.s.agenda.time(), &machine.Call{Request: req, Connection: math.MaxUint64}
+	m, now, call := c.driver.Machine, c.h.b.s.agenda.time(), &machine.Call{Request: req, Connection: deposedConnection}
 	var apply func(machine.Effects)
 	apply = func(e machine.Effects) {
 		for _, r := range e.Replies {

@@ -16,6 +16,8 @@ import (
 // link is one connection through the proxy. The sender is a client or another broker.
 type link struct {
 	sender, broker net.Conn
+	// address is the address of the broker.
+	address string
 	// ended is closed when the broker's connection is.
 	ended chan struct{}
 	// fate is that of the response to the last disturbed request.
@@ -34,9 +36,9 @@ type fate struct {
 
 // relay starts a goroutine for each direction.
 func (p *Proxy) relay(sender, broker net.Conn, address string) {
-	l := &link{sender: sender, broker: broker, ended: make(chan struct{})}
+	l := &link{sender: sender, broker: broker, address: address, ended: make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
-	go p.relayResponses(ctx, l, address)
+	go p.relayResponses(ctx, l)
 	go func() {
 		defer cancel()
 		defer sender.Close()
@@ -61,13 +63,13 @@ func (p *Proxy) relayRequests(l *link) (held bool) {
 	}
 }
 
-func (p *Proxy) relayResponses(ctx context.Context, l *link, address string) {
+func (p *Proxy) relayResponses(ctx context.Context, l *link) {
 	defer close(l.ended)
 	defer l.sender.Close()
 	defer l.broker.Close()
 	for {
 		frame, err := wire.ReadFrame(l.broker, frameBytesMax)
-		if err != nil || len(frame) < 4 || l.follower.Load() && p.isStarved(address) {
+		if err != nil || len(frame) < 4 || l.follower.Load() && p.isStarved(l.address) {
 			return
 		}
 		if f := l.fate.Load(); f != nil && f.correlationID == int32(binary.BigEndian.Uint32(frame)) {

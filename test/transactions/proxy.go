@@ -43,7 +43,8 @@ type Dial func(ctx context.Context, address string) (net.Conn, error)
 // Proxy relays Kafka connections, and disturbs a share of the requests of transactions:
 //
 //   - It holds a request and closes the sender's connection, so that the sender retries. The broker's connection stays
-//     open, and gets the request during a later transaction of the same producer.
+//     open, and gets the request during a later transaction of the same producer. If the producer has turned to
+//     another coordinator meanwhile, the end of the connection follows the request, as in TCP (ADR 0110).
 //   - It drops a response and closes the connection, so that the sender repeats a request that was executed.
 //   - It delays the response to a verification, so that the transaction can end before the leader appends.
 //
@@ -70,6 +71,9 @@ type heldRequest struct {
 	// client is the sender's client id. A request with markers has their producerIDs instead.
 	client      string
 	producerIDs []int64
+	// coordinator is the result of coordinatorOf. moved is set once the client has looked for it at another broker.
+	coordinator string
+	moved       bool
 }
 
 // NewProxy returns a proxy that disturbs one in oneIn requests, or none if that is 0.
@@ -170,6 +174,27 @@ func kindOf(h wire.RequestHeader) string {
 	return ""
 }
 
+// coordinatorOf returns the kind of coordinator that serves a request of TV1, and "" for any other request.
+func coordinatorOf(h wire.RequestHeader) string {
+	switch key := kmsg.Key(h.Key); {
+	case !strings.HasPrefix(h.ClientID, clientPrefix):
+	case key == kmsg.TxnOffsetCommit && h.Version < firstTV2[key]:
+		return "group"
+	case key == kmsg.EndTxn && h.Version < firstTV2[key], key == kmsg.AddPartitionsToTxn, key == kmsg.AddOffsetsToTxn:
+		return "transaction"
+	}
+	return ""
+}
+
+// noteMoveLocked marks the held requests that the sender of h has sent to the same coordinator at another broker.
+func (p *Proxy) noteMoveLocked(l *link, h wire.RequestHeader) {
+	for _, r := range p.held {
+		if r.coordinator != "" && r.client == h.ClientID && r.link.address != l.address && r.coordinator == coordinatorOf(h) {
+			r.moved = true
+		}
+	}
+}
+
 // disturb decides the fate of a request. It reports whether it holds the request.
 func (p *Proxy) disturb(l *link, frame []byte) bool {
 	h, body, err := wire.ParseRequestHeader(frame)
@@ -183,6 +208,7 @@ func (p *Proxy) disturb(l *link, frame []byte) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.noteMoveLocked(l, h)
 	aimed := kind == verification && slices.ContainsFunc(p.quitting, func(id string) bool { return bytes.Contains(body, []byte(id)) })
 	if kind == "" || p.oneIn == 0 || p.random.IntN(p.oneIn) != 0 && !aimed {
 		return false
@@ -196,7 +222,9 @@ func (p *Proxy) disturb(l *link, frame []byte) bool {
 		l.fate.Store(&fate{correlationID: h.CorrelationID, drop: true})
 	default:
 		l.fate.Store(&fate{correlationID: h.CorrelationID, drop: true})
-		p.held = append(p.held, &heldRequest{link: l, frame: frame, kind: kind, since: time.Now(), client: h.ClientID, producerIDs: markedProducers(h, body)})
+		p.held = append(p.held, &heldRequest{
+			link: l, frame: frame, kind: kind, since: time.Now(), client: h.ClientID, producerIDs: markedProducers(h, body), coordinator: coordinatorOf(h),
+		})
 		return true
 	}
 	return false
@@ -263,6 +291,9 @@ func (r *heldRequest) send(ctx context.Context) bool {
 	if broker.SetDeadline(time.Now().Add(responseWait)) != nil || writeFrame(broker, r.frame) != nil {
 		broker.Close()
 		return false
+	}
+	if r.moved {
+		broker.Close()
 	}
 	select {
 	case <-r.link.ended:

@@ -14,9 +14,8 @@ import (
 
 // Groups holds the groups of one partition of __consumer_offsets. It is not safe for concurrent use.
 type Groups struct {
-	// FirstConnection is the number of the next connection that the broker accepts. Set it before Load. Older
-	// connections can hold late requests of the producers in the log, because the coordinator may have moved away and back.
-	FirstConnection uint64
+	// Late recognizes a late TxnOffsetCommit. Set it before the first request.
+	Late machine.LateFunc
 
 	limits Limits
 	budget Budget
@@ -144,7 +143,6 @@ func (s *Groups) Tick(now time.Time) machine.Effects {
 	if !now.Before(s.cleanup) {
 		s.cleanup = now.Add(s.limits.CleanupInterval)
 		s.expireOffsets()
-		s.expireSenders()
 	}
 	return s.effects()
 }

@@ -26,8 +26,6 @@ type Limits struct {
 	CleanupInterval time.Duration
 	// Consumer holds the settings of KIP-848 groups.
 	Consumer consumer.Config
-	// TransactionTimeoutMax is the longest duration of a transaction (transaction.max.timeout.ms). Default 15 minutes.
-	TransactionTimeoutMax time.Duration
 }
 
 const (
@@ -50,7 +48,6 @@ func (l Limits) WithDefaults() Limits {
 	}{
 		{&l.SessionMin, 6 * time.Second}, {&l.SessionMax, 30 * time.Minute}, {&l.InitialRebalanceDelay, 3 * time.Second},
 		{&l.OffsetRetention, 7 * 24 * time.Hour}, {&l.CleanupInterval, 10 * time.Minute},
-		{&l.TransactionTimeoutMax, 15 * time.Minute},
 	} {
 		if *d.field == 0 {
 			*d.field = d.value

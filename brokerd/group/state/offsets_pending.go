@@ -2,7 +2,6 @@ package state
 
 import (
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,22 +15,17 @@ const (
 	// pendingOverhead estimates the map entries of one pending offset. transactionOverhead estimates the smallest maps
 	// of a transaction, and one group, because each transaction can create its own.
 	pendingOverhead, transactionOverhead = 320, 3 << 10
-	// senderBytes estimates the map entry of a sender.
-	senderBytes = 100
 )
 
 // transactions holds what the groups of a partition keep about transactional producers, by producer id.
 type transactions struct {
-	open    map[int64]*transaction
-	senders map[int64]sender
-	// bytes is the usage that the budget has recorded for both.
+	open map[int64]*transaction
+	// bytes is the usage that the budget has recorded for them.
 	bytes int
-	// loaded is when loading ended.
-	loaded time.Time
 }
 
 func newTransactions() transactions {
-	return transactions{open: map[int64]*transaction{}, senders: map[int64]sender{}}
+	return transactions{open: map[int64]*transaction{}}
 }
 
 // transaction holds the pending offsets of a producer: their records are in the log, and its marker is not. Invariant:

@@ -14,12 +14,9 @@ import (
 
 // Load replays one record. The caller must load the whole log, in order, before the first request.
 func (s *Groups) Load(r machine.Stored) error {
-	if txn := r.Transaction; txn != nil {
-		s.noteSender(txn.ProducerID, sender{epoch: txn.ProducerEpoch, connection: s.FirstConnection})
-		if txn.Marker {
-			s.endTransaction(txn)
-			return nil
-		}
+	if txn := r.Transaction; txn != nil && txn.Marker {
+		s.endTransaction(txn)
+		return nil
 	}
 	e, err := decode(r.Record)
 	if err != nil || e.partition == nil && !e.isGroup && e.consumer == nil {
@@ -35,7 +32,6 @@ func (s *Groups) Load(r machine.Stored) error {
 // Loaded finishes loading. Each restored member gets a full session timeout to find this coordinator.
 func (s *Groups) Loaded(now time.Time, img *fsm.Image) machine.Effects {
 	s.now = now
-	s.transactions.loaded = now
 	s.SetImage(now, img)
 	s.cleanup = now.Add(s.limits.CleanupInterval)
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
@@ -48,6 +49,7 @@ type world struct {
 	now, start time.Time
 	limits     Limits
 	groups     *Groups
+	senders    *shard.Senders
 	consumerWorld
 	log []machine.Stored
 	// held lists the writes in flight. They stall while holding is set, and fail if refusal is set.
@@ -72,6 +74,7 @@ func newWorld(t tester) *world {
 		t: t, now: start, start: start, limits: Limits{}.WithDefaults(), last: map[string]string{}, calls: map[*machine.Call]string{},
 		names: map[string]string{}, given: map[string]int{}, generations: map[string]int32{},
 	}
+	w.senders = shard.NewSenders(1 << 20)
 	w.consumerWorld = newConsumerWorld(t)
 	w.restart()
 	return w
@@ -80,7 +83,7 @@ func newWorld(t tester) *world {
 // restart loads the log into a new coordinator.
 func (w *world) restart() {
 	w.groups = New(w.limits, ledger{}, rand.New(rand.NewPCG(uint64(len(w.log)), uint64(len(w.names)))))
-	w.groups.FirstConnection = 10
+	w.groups.Late = w.senders.Late
 	for _, r := range w.log {
 		if err := w.groups.Load(r); err != nil {
 			w.t.Fatalf("load: %v", err)

@@ -1,9 +1,6 @@
 package state
 
 import (
-	"maps"
-	"time"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -57,53 +54,14 @@ func (s *Groups) writeMarker(c *machine.Call, req *Marker) {
 
 // commitInTransaction handles TxnOffsetCommit. It responds once the pending offsets are in the log.
 func (s *Groups) commitInTransaction(c *machine.Call, req *TxnCommit) {
-	if req.Version < txnV2Version {
-		known, ok := s.transactions.senders[req.ProducerID]
-		switch {
-		case ok && req.ProducerEpoch == known.epoch && c.Connection < known.connection:
-			s.reply(c, nil)
-			return
-		case !ok && !s.budget.Allows(transactionsHost, senderBytes):
-			s.refuse(c, kerr.CoordinatorNotAvailable)
-			return
-		}
-		s.noteSender(req.ProducerID, sender{epoch: req.ProducerEpoch, connection: c.Connection, seen: s.now})
+	if req.Version < txnV2Version && s.Late(req.ProducerID, req.ProducerEpoch, c.Connection) {
+		s.reply(c, nil)
+		return
 	}
 	txn := &machine.Transaction{ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch, Verification: req.Verification}
 	s.commitOffsets(plainCommit(req.TxnOffsetCommitRequest), txn, func(resp kmsg.Response) {
 		s.reply(c, txnResponse(req.TxnOffsetCommitRequest, resp.(*kmsg.OffsetCommitResponse).Topics))
 	})
-}
-
-// sender is the newest connection of a producer that keeps its epoch between transactions. The producer has given up
-// its older connections. A request that arrives on one may belong to an earlier transaction, and must not join the
-// current one (I28).
-type sender struct {
-	epoch      int16
-	connection uint64
-	// seen is the time of the last request. It is zero for a producer that was loaded from the log.
-	seen time.Time
-}
-
-// noteSender stores x, unless the producer already has a higher epoch.
-func (s *Groups) noteSender(producer int64, x sender) {
-	known, ok := s.transactions.senders[producer]
-	if !ok {
-		s.chargeTransactions(senderBytes)
-	}
-	if !ok || x.epoch >= known.epoch {
-		s.transactions.senders[producer] = x
-	}
-}
-
-// expireSenders forgets the producers that have been idle for longer than a transaction can last.
-func (s *Groups) expireSenders() {
-	senders := s.transactions.senders
-	before := len(senders)
-	maps.DeleteFunc(senders, func(_ int64, x sender) bool {
-		return min(s.now.Sub(x.seen), s.now.Sub(s.transactions.loaded)) > s.limits.TransactionTimeoutMax
-	})
-	s.chargeTransactions((len(senders) - before) * senderBytes)
 }
 
 // plainCommit converts a request to an OffsetCommit, so that both follow the same rules.

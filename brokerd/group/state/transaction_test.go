@@ -42,7 +42,7 @@ func (w *world) cmdMarker(d *datadriven.TestData, words []string) {
 
 // checkTransactions checks that transactions and groups refer to each other, and returns the memory that they use.
 func (s *Groups) checkTransactions(t tester) int {
-	bytes, pending, offsets := len(s.transactions.senders)*senderBytes, 0, 0
+	bytes, pending, offsets := 0, 0, 0
 	for producer, txn := range s.transactions.open {
 		bytes += transactionOverhead
 		for k, o := range txn.offsets {

@@ -52,11 +52,18 @@ type Call struct {
 	ClientID, Host string
 	// Connection is the number of the sender's connection. A broker numbers them in the order in which it accepts them.
 	Connection uint64
+	// SentAfter is when the connection was accepted, or when its previous transactional request was answered. It is zero
+	// in a call of a broker.
+	SentAfter time.Time
 	// Answer receives the response. It must have a buffer of one.
 	Answer chan kmsg.Response
 	// Accepted, if not nil, runs on the caller's goroutine once the coordinator has received the call.
 	Accepted func()
 }
+
+// LateFunc records that a producer has used a connection. It reports whether the producer has used a newer one in the
+// same epoch. It has then given up the request, which may belong to an earlier transaction (I28).
+type LateFunc func(producerID int64, epoch int16, connection uint64) bool
 
 // Reply is the response to a call, which may be an earlier call that was parked.
 type Reply struct {

@@ -6,13 +6,11 @@ import (
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
-// entry is a transactional id. It has 96 bytes, because a broker may hold a million: Flink uses a new id for each
+// entry is a transactional id. It has 88 bytes, because a broker may hold a million: Flink uses a new id for each
 // checkpoint. Everything that an idle id does not need belongs in its activity.
 type entry struct {
 	id string
 	summary
-	// connection is the highest connection number among the requests with a valid epoch (I28). It is not stored.
-	connection uint64
 	// older and newer link the entry into Transactions.byAge.
 	older, newer *entry
 	// activity is nil while the id is idle: without an open transaction, a call, a write or a job.

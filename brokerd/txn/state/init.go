@@ -34,7 +34,6 @@ func (s *Transactions) serveInit(e *entry, req *kmsg.InitProducerIDRequest) {
 	switch {
 	case st.isRetry(w.producer):
 		// The epoch stays. The write stores the timeout, and fails on a coordinator that has been replaced.
-		e.connection = max(e.connection, w.call.Connection)
 	case st.phase != dead && w.producer != noProducer && w.producer != st.current():
 		s.refuse(e.pop().call, kerr.ProducerFenced)
 		return

@@ -32,7 +32,7 @@ func complete(s *Transactions, now time.Time, e machine.Effects) (writes int, re
 
 // loaded returns a machine with idle ids, each of producer 1 with epoch 0.
 func loaded(tb testing.TB, b Budget, img *fsm.Image, ids ...string) *Transactions {
-	s := New(testConfig(b, 1, 0))
+	s := New(testConfig(b, 1, newSenders()))
 	for _, id := range ids {
 		if err := s.Load(machine.Stored{Record: idleRecord(id, producer{1, 0}, testStart)}); err != nil {
 			tb.Fatal(err)

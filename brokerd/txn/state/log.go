@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
@@ -20,7 +19,6 @@ func (s *Transactions) Load(r machine.Stored) error {
 	e := s.entries[id]
 	if e == nil {
 		e = s.create(id)
-		e.connection = s.cfg.FirstConnection
 	}
 	st, err := decodeValue(r.Value)
 	if err != nil {
@@ -106,10 +104,6 @@ func (s *Transactions) CompleteWrite(now time.Time, w *machine.Write, o machine.
 // written lets the status follow the log, even if the clients get an error.
 func (s *Transactions) written(e *entry, st *status, o machine.Outcome) {
 	for _, w := range e.answering {
-		_, isInit := w.call.Request.(*kmsg.InitProducerIDRequest)
-		if isInit && o.InLog && st.current() != e.status().current() {
-			e.connection = w.call.Connection // the new epoch refuses all earlier requests
-		}
 		switch {
 		case o.Refusal == nil:
 			s.reply(w.call, s.success(w.call.Request, st.completed().current()))

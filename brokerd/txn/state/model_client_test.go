@@ -5,6 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/shard"
 )
 
 // modelClient is a transactional producer. It has one operation at a time, and retries it on a new connection.
@@ -19,6 +21,8 @@ type modelClient struct {
 	operation func()
 	attempt   int
 	inFlight  bool
+	// sent counts the requests to each broker.
+	sent [2]int
 }
 
 func (m *model) startClient() {
@@ -70,16 +74,26 @@ func (c *modelClient) choose() {
 // call sends a request. handle gets the response, if the client still waits for it.
 func (c *modelClient) call(req kmsg.Request, handle func(kmsg.Response)) {
 	attempt := c.attempt
-	c.m.call(req, c.connection, func(resp kmsg.Response) {
+	c.m.call(req, c, func(resp kmsg.Response) {
 		if c.attempt != attempt || c.stopped {
 			return
 		}
 		if c.inFlight = false; resp == nil {
-			c.connection = c.m.connect()
+			c.m.failf("connection %d is closed, although its request is not late", c.connection)
 		} else {
 			handle(resp)
 		}
 	})
+}
+
+// closesInTime counts a request. The result reports whether shard.Set.FindFor sees the end of its connection. The model
+// grants that only where ADR 0110 needs it: the client has gone to the other broker, and the coordinator has returned.
+func (c *modelClient) closesInTime(req kmsg.Request, to int) func() bool {
+	c.sent[to]++
+	elsewhere, coordinator := c.sent[1-to], c.m.brokers[to]
+	return func() bool {
+		return shard.KeepsEpoch(req) && c.sent[1-to] > elsewhere && c.m.brokers[to] != coordinator
+	}
 }
 
 // succeeded reports whether the operation is done. After a final error, the client tries to recover.
@@ -133,7 +147,7 @@ func (c *modelClient) write(p *modelPartition) {
 		return
 	}
 	markers := state.markers
-	c.m.call(verifyRequest("t", c.producer, c.tv2, p.partition), 0, func(r kmsg.Response) {
+	c.m.call(verifyRequest("t", c.producer, c.tv2, p.partition), nil, func(r kmsg.Response) {
 		awaited := c.attempt == attempt && !c.stopped
 		resp, code := r.(*VerifyResponse), int16(0)
 		switch {

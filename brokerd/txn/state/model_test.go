@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -64,6 +65,7 @@ type model struct {
 	statuses []status
 	// brokers[leader] coordinates. The other may still run the machine of an earlier epoch.
 	brokers          [2]*modelBroker
+	senders          [2]*shard.Senders
 	leader           int
 	coordinatorEpoch int32
 	nextID           int64
@@ -104,6 +106,7 @@ type modelBroker struct {
 
 func runModel(img *fsm.Image, seed uint64, merged bool, seen map[string]int) *model {
 	m := &model{random: rand.New(rand.NewPCG(seed, 1)), now: testStart, image: img, nextID: 7, merged: merged, seen: seen}
+	m.senders = [2]*shard.Senders{newSenders(), newSenders()}
 	for _, name := range []string{"a", "b"} {
 		topic, _ := img.TopicByName(name)
 		for i := range topic.NumPartitions() {
@@ -189,14 +192,18 @@ func (m *model) deliver() bool {
 	return false
 }
 
-// call sends a request to the coordinator, or sometimes to the other broker.
-func (m *model) call(req kmsg.Request, connection uint64, receive func(kmsg.Response)) {
+// call sends a request to the coordinator, or sometimes to the other broker. from is nil for a partition leader.
+func (m *model) call(req kmsg.Request, from *modelClient, receive func(kmsg.Response)) {
 	to := m.leader
 	if m.chance(10) {
 		to = 1 - to
 	}
+	connection, closed := uint64(0), func() bool { return false }
+	if from != nil {
+		connection, closed = from.connection, from.closesInTime(req, to)
+	}
 	m.send(func() {
-		if b := m.brokers[to]; b != nil {
+		if b := m.brokers[to]; b != nil && !closed() {
 			c := &machine.Call{Request: req, Connection: connection}
 			b.calls[c] = receive
 			m.tracef("broker %d receives %T %+v on connection %d", to, req, req, connection)
@@ -223,7 +230,7 @@ func (m *model) failover() {
 	}
 	m.coordinatorEpoch++
 	m.tracef("broker %d coordinates in epoch %d", m.leader, m.coordinatorEpoch)
-	b := &modelBroker{machine: New(testConfig(&m.budget, m.coordinatorEpoch, m.connect())), calls: map[*machine.Call]func(kmsg.Response){}}
+	b := &modelBroker{machine: New(testConfig(&m.budget, m.coordinatorEpoch, m.senders[m.leader])), calls: map[*machine.Call]func(kmsg.Response){}}
 	m.brokers[m.leader] = b
 	for offset, r := range m.log {
 		if err := b.machine.Load(machine.Stored{Record: r, Offset: int64(offset)}); err != nil {

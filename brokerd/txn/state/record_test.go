@@ -61,7 +61,7 @@ func FuzzLoad(f *testing.F) {
 	img := testImage(f)
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		var budget testBudget
-		s := New(testConfig(&budget, 1, 1))
+		s := New(testConfig(&budget, 1, newSenders()))
 		loadErr := s.Load(machine.Stored{Record: machine.Record{Key: key, Value: value}})
 		id, keyErr := decodeKey(key)
 		st, err := decodeValue(value)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -59,6 +60,7 @@ type world struct {
 	image   *fsm.Image
 	names   map[fsm.UUID]string
 	budget  testBudget
+	senders *shard.Senders
 	machine *Transactions
 	log     []machine.Record
 
@@ -79,7 +81,8 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	w := &world{
-		t: t, now: testStart, names: map[fsm.UUID]string{}, nextID: 7, held: map[string]bool{}, failing: map[string]bool{},
+		senders: newSenders(),
+		t:       t, now: testStart, names: map[fsm.UUID]string{}, nextID: 7, held: map[string]bool{}, failing: map[string]bool{},
 		commands: map[*machine.Call]string{},
 	}
 	w.setImage(testImage(t))
@@ -112,8 +115,7 @@ func (w *world) failover() {
 	w.writes, w.jobs, w.calls = nil, nil, nil
 	clear(w.held)
 	w.coordinatorEpoch++
-	w.connection++
-	cfg := testConfig(&w.budget, w.coordinatorEpoch, w.connection)
+	cfg := testConfig(&w.budget, w.coordinatorEpoch, w.senders)
 	cfg.Blocked = func(id string, change int) { w.printf("blocked: %s %+d", id, change) }
 	w.machine = New(cfg)
 	for offset, r := range w.log {

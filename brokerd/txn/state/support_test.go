@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/shard"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -23,10 +24,12 @@ func (b *testBudget) Allows(a Account, _ int) bool { return !b.full[a] }
 
 func (b *testBudget) Add(a Account, bytes int) { b.used[a] += bytes }
 
+func newSenders() *shard.Senders { return shard.NewSenders(1 << 20) }
+
 // testConfig stores every group in the last partition of the topic "offsets".
-func testConfig(b Budget, coordinatorEpoch int32, firstConnection uint64) Config {
+func testConfig(b Budget, coordinatorEpoch int32, senders *shard.Senders) Config {
 	return Config{
-		Budget: b, CoordinatorEpoch: coordinatorEpoch, FirstConnection: firstConnection,
+		Budget: b, CoordinatorEpoch: coordinatorEpoch, Late: senders.Late,
 		OffsetsTopic: "offsets", GroupPartition: func(_ string, partitions int32) int32 { return partitions - 1 },
 	}
 }

@@ -16,9 +16,8 @@ type Config struct {
 	Budget Budget
 	// CoordinatorEpoch is the partition's leader epoch.
 	CoordinatorEpoch int32
-	// FirstConnection is the number of the next connection that the broker accepts. Older connections can hold late
-	// requests for the loaded ids, because the coordinator may have moved away and back.
-	FirstConnection uint64
+	// Late recognizes the late requests of TV1.
+	Late machine.LateFunc
 	// OffsetsTopic stores the offsets of groups, and GroupPartition returns the partition of a group in it.
 	OffsetsTopic   string
 	GroupPartition func(group string, partitions int32) int32

@@ -123,10 +123,9 @@ func (s *Transactions) admit(e *entry, st *status) bool {
 		s.refuse(e.pop().call, kerr.ProducerFenced)
 	case fromBroker:
 		return true
-	case w.call.Connection < e.connection && !raisesEpoch(w.call.Request):
-		s.reply(e.pop().call, nil) // a live client reconnects and retries
+	case !raisesEpoch(w.call.Request) && s.cfg.Late(w.producer.id, w.producer.epoch, w.call.Connection):
+		s.reply(e.pop().call, nil)
 	default:
-		e.connection = max(e.connection, w.call.Connection)
 		return true
 	}
 	return false
