@@ -1,16 +1,21 @@
 package group
 
 import (
+	"fmt"
 	"sync"
 
+	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/internal/loglimit"
 )
 
 const (
 	// defaultMemberBytes is the default of Config.MemberBytesMax.
 	defaultMemberBytes = 256 << 20
-	// smallMemberBytes is enough for an ordinary consumer. Larger members must leave an eighth of the budget free.
+	// smallMemberBytes is enough for an ordinary consumer. Larger members must leave a sixteenth of the budget free.
 	smallMemberBytes = 16 << 10
+	// groupShare is how many bytes a group may hold for each byte that it leaves free. So one group gets at most three
+	// quarters of what the others do not use.
+	groupShare = 3
 )
 
 // memberBudget implements state.Budget for all shards of a broker (I20). One host may use half of it.
@@ -22,35 +27,39 @@ type memberBudget struct {
 	log   loglimit.Logger
 
 	// mu guards the following.
-	mu     sync.Mutex
-	used   int64
-	byHost map[string]int64
+	mu              sync.Mutex
+	used            int64
+	byHost, byGroup map[string]int64
 }
 
 // Allows implements state.Budget.
-func (b *memberBudget) Allows(host string, bytes int) bool {
+func (b *memberBudget) Allows(o state.Owner, bytes int) bool {
 	b.mu.Lock()
-	used, usedByHost := b.used, b.byHost[host]
+	used, usedByHost, usedByGroup := b.used, b.byHost[o.Host], b.byGroup[o.Group]
 	b.mu.Unlock()
-	free := min(b.limit-used, b.limit/2-usedByHost)
+	reserve := (usedByGroup + int64(bytes)) / groupShare
 	if bytes > smallMemberBytes {
-		free -= b.limit / 8
+		reserve = max(reserve, b.limit/16)
 	}
-	if int64(bytes) <= free {
+	if int64(bytes)+reserve <= min(b.limit-used, b.limit/2-usedByHost) {
 		return true
 	}
-	b.log.Warn("group request rejected: members use too much memory", "address", host, "requested", bytes,
-		"used_by_address", usedByHost, "used", used, "limit", b.limit)
+	b.log.Warn("group request rejected: members use too much memory", "group", fmt.Sprintf("%.200s", o.Group), "address", o.Host,
+		"requested", bytes, "used_by_group", usedByGroup, "used_by_address", usedByHost, "used", used, "limit", b.limit,
+		"fix", "find groups with unexpected members with `skiff group list` and stop their clients, or give the broker more memory")
 	return false
 }
 
 // Add implements state.Budget.
-func (b *memberBudget) Add(host string, bytes int) {
+func (b *memberBudget) Add(o state.Owner, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used += int64(bytes)
-	if b.byHost[host] += int64(bytes); b.byHost[host] == 0 {
-		delete(b.byHost, host)
+	if b.byHost[o.Host] += int64(bytes); b.byHost[o.Host] == 0 {
+		delete(b.byHost, o.Host)
+	}
+	if b.byGroup[o.Group] += int64(bytes); b.byGroup[o.Group] == 0 {
+		delete(b.byGroup, o.Group)
 	}
 }
 

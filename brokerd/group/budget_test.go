@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -82,6 +83,23 @@ func TestOneHostCannotExhaustTheMemberBudget(t *testing.T) {
 	}
 }
 
+func TestALargeGroupGetsThreeQuartersOfWhatOthersLeave(t *testing.T) {
+	within(t, func(t *testing.T, c *Coordinator, _ *fakeLog) {
+		const member = 1 << 10
+		b := c.budget
+		b.limit = 1 << 20
+		for _, group := range []string{"first", "second", "third"} {
+			want := (b.limit - b.used) * 3 / 4
+			for o := (state.Owner{Group: group}); b.Allows(o, member); o.Host += "x" {
+				b.Add(o, member)
+			}
+			if got := b.byGroup[group]; got != want {
+				t.Errorf("the %s group has %d bytes, want %d", group, got, want)
+			}
+		}
+	})
+}
+
 func TestOversizedMembersAreRejected(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, _ *fakeLog) {
 		if code := joinFrom(t.Context(), c, "a", sizedJoin("g", 3_900_000)).ErrorCode; code != kerr.MessageTooLarge.Code {
@@ -106,7 +124,7 @@ func TestAStaticMemberCanRestartWhileTheBudgetIsFull(t *testing.T) {
 			}
 		}
 		join("one", 100, nil)
-		c.budget.Add("b", int(c.budget.limit))
+		c.budget.Add(state.Owner{Group: "other", Host: "b"}, int(c.budget.limit))
 		join("one", 100, nil)
 		join("one", 200, kerr.CoordinatorNotAvailable)
 		join("two", 100, kerr.CoordinatorNotAvailable)

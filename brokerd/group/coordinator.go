@@ -57,7 +57,7 @@ func New(cfg Config) *Coordinator {
 		cfg.CommitTimeout = 5 * time.Second
 	}
 	budget := &memberBudget{
-		limit: cmp.Or(cfg.MemberBytesMax, defaultMemberBytes), byHost: map[string]int64{},
+		limit: cmp.Or(cfg.MemberBytesMax, defaultMemberBytes), byHost: map[string]int64{}, byGroup: map[string]int64{},
 		log: loglimit.New(cfg.Logger, loglimit.DefaultInterval),
 	}
 	c := &Coordinator{

@@ -93,7 +93,7 @@ func (h *hosted) newMachine(leaderEpoch int32) machine.Machine {
 			OffsetsTopic: fsm.OffsetsTopic, GroupPartition: group.PartitionOf,
 		})
 	}
-	groups := groupstate.New(groupLimits(), unlimited[string]{}, rand.New(rand.NewPCG(s.rnd.Uint64(), 0)))
+	groups := groupstate.New(groupLimits(), unlimited[groupstate.Owner]{}, rand.New(rand.NewPCG(s.rnd.Uint64(), 0)))
 	groups.Late = late
 	return groups
 }

@@ -21,8 +21,13 @@ const (
 	protocolOverhead = 48
 )
 
-// Budget accounts for the memory of group members, by client host. All partitions of a broker share one (ADR 0051).
+// Budget accounts for the memory of group members. All partitions of a broker share one (ADR 0051).
 type Budget = consumer.Budget
+
+// Owner is the group and the client host that a Budget charges.
+type Owner = consumer.Owner
+
+func (g *group) owner(host string) Owner { return Owner{Group: g.id, Host: host} }
 
 // pendingMember is a client that has received a member id and has not joined with it yet (KIP-394).
 type pendingMember struct {
@@ -52,7 +57,7 @@ func (s *Groups) checkJoinBudget(g *group, c *machine.Call, req *kmsg.JoinGroupR
 	} else {
 		growth += memberOverhead + len(req.Group) + len(req.ProtocolType) + len(c.ClientID) // the member id repeats the client id
 	}
-	if growth > 0 && !s.budget.Allows(c.Host, growth) {
+	if growth > 0 && !s.budget.Allows(Owner{Group: req.Group, Host: c.Host}, growth) {
 		return kerr.CoordinatorNotAvailable // clients retry
 	}
 	return nil
@@ -64,7 +69,7 @@ func (s *Groups) allowsAssignments(g *group, assignments map[string][]byte) bool
 	for id, m := range g.members {
 		growth += len(assignments[id]) - len(m.assignment)
 	}
-	return growth <= 0 || s.budget.Allows(g.members[g.leader].host, growth)
+	return growth <= 0 || s.budget.Allows(g.owner(g.members[g.leader].host), growth)
 }
 
 // usage returns the bytes that the group's members hold, by host.
@@ -92,12 +97,12 @@ func (s *Groups) account(g *group) {
 func (s *Groups) charge(g *group, usage map[string]int) {
 	for host, bytes := range usage {
 		if change := bytes - g.charged[host]; change != 0 {
-			s.budget.Add(host, change)
+			s.budget.Add(g.owner(host), change)
 		}
 	}
 	for host, bytes := range g.charged {
 		if usage[host] == 0 {
-			s.budget.Add(host, -bytes)
+			s.budget.Add(g.owner(host), -bytes)
 		}
 	}
 	g.charged = usage
@@ -107,11 +112,13 @@ func (s *Groups) charge(g *group, usage map[string]int) {
 func (s *Groups) Release() {
 	for _, g := range s.groups {
 		s.charge(g, nil)
-		s.release(g.decided...)
-		s.release(g.waiting...)
+		s.release(g, g.decided...)
+		s.release(g, g.waiting...)
 		if g.consumer != nil {
 			g.consumer.Release(s.env())
 		}
 	}
-	s.chargeTransactions(-s.transactions.bytes)
+	for _, t := range s.transactions {
+		s.releasePending(t)
+	}
 }

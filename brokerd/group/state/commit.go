@@ -119,7 +119,7 @@ func (s *Groups) checkCommit(g *group, req *kmsg.OffsetCommitRequest, transactio
 	if refusal := s.checkCommitter(g, who); refusal != nil {
 		return refusal
 	}
-	if transactional && !s.budget.Allows(transactionsHost, requestedBytes(req)) {
+	if transactional && !s.budget.Allows(Owner{Group: req.Group, Host: transactionsHost}, requestedBytes(req)) {
 		return kerr.CoordinatorNotAvailable // clients retry
 	}
 	return nil

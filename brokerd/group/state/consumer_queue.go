@@ -86,11 +86,11 @@ func (s *Groups) submit(g *group, c *machine.Call) {
 	}
 	held := heldCall{Call: c}
 	if g.deciding {
-		if held.bytes = callBytes(c); !s.budget.Allows(c.Host, held.bytes) {
+		if held.bytes = callBytes(c); !s.budget.Allows(g.owner(c.Host), held.bytes) {
 			s.refuse(c, kerr.CoordinatorNotAvailable)
 			return
 		}
-		s.budget.Add(c.Host, held.bytes)
+		s.budget.Add(g.owner(c.Host), held.bytes)
 	}
 	g.waiting = append(g.waiting, held)
 	s.advance(g)
@@ -101,7 +101,7 @@ func callBytes(c *machine.Call) int {
 	size := consumer.MemberOverhead + len(c.ClientID)
 	switch req := c.Request.(type) {
 	case *consumer.Heartbeat:
-		size += len(req.Group) + len(req.MemberID) + len(text(req.SubscribedTopicRegex))
+		size += len(req.Group) + len(req.MemberID) + len(text(req.InstanceID)) + len(text(req.RackID)) + len(text(req.SubscribedTopicRegex))
 		for _, name := range req.SubscribedTopicNames {
 			size += protocolOverhead + len(name)
 		}
@@ -112,10 +112,10 @@ func callBytes(c *machine.Call) int {
 }
 
 // release returns the memory of held calls to the budget.
-func (s *Groups) release(calls ...heldCall) {
+func (s *Groups) release(g *group, calls ...heldCall) {
 	for _, c := range calls {
 		if c.bytes > 0 {
-			s.budget.Add(c.Host, -c.bytes)
+			s.budget.Add(g.owner(c.Host), -c.bytes)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (s *Groups) takeWaiting(g *group) *machine.Call {
 	first := g.waiting[0]
 	g.waiting[0] = heldCall{}
 	g.waiting = g.waiting[1:]
-	s.release(first)
+	s.release(g, first)
 	return first.Call
 }
 
@@ -140,7 +140,7 @@ func (s *Groups) forgetWaiting(c *machine.Call) {
 		return
 	}
 	if i := slices.IndexFunc(g.waiting, func(held heldCall) bool { return held.Call == c }); i >= 0 {
-		s.release(g.waiting[i])
+		s.release(g, g.waiting[i])
 		g.waiting = slices.Delete(g.waiting, i, i+1)
 	}
 	if i := len(g.decided) - 1; i >= 0 && g.decided[i].Call == c && g.decided[i].response == nil {
@@ -221,7 +221,7 @@ func (s *Groups) writeDraft(g *group, d *consumer.Draft, records []machine.Recor
 	}
 	for i, c := range g.decided {
 		g.decided[i].bytes = callBytes(c.Call)
-		s.budget.Add(c.Host, g.decided[i].bytes)
+		s.budget.Add(g.owner(c.Host), g.decided[i].bytes)
 	}
 	g.deciding, g.draft = true, d
 	s.write(g, records, func(refusal *kerr.Error) {
@@ -239,7 +239,7 @@ func (s *Groups) writeDraft(g *group, d *consumer.Draft, records []machine.Recor
 func (s *Groups) answerDecided(g *group, refusal *kerr.Error) {
 	decided := g.decided
 	g.decided = nil
-	s.release(decided...)
+	s.release(g, decided...)
 	for _, c := range decided {
 		switch {
 		case refusal != nil:

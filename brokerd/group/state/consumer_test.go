@@ -82,7 +82,7 @@ type limited struct {
 	bytesMax *int
 }
 
-func (l limited) Allows(host string, bytes int) bool { return l.ledger[host]+bytes <= *l.bytesMax }
+func (l limited) Allows(o Owner, bytes int) bool { return l.of(o.Host)+bytes <= *l.bytesMax }
 
 func TestConsumersCountAgainstTheBudget(t *testing.T) {
 	w := newWorld(t)
@@ -116,8 +116,8 @@ func TestConsumersCountAgainstTheBudget(t *testing.T) {
 	w.beat(plainBeat("g", "b", -1))
 	expect("a call that would have to wait", plainBeat("g", "a", -1), kerr.CoordinatorNotAvailable)
 	*budget.bytesMax *= 2
-	before := budget.ledger["/10.0.0.1"]
-	if w.beat(plainBeat("g", "a", -1)) != nil || budget.ledger["/10.0.0.1"] <= before {
+	before := budget.of("/10.0.0.1")
+	if w.beat(plainBeat("g", "a", -1)) != nil || budget.of("/10.0.0.1") <= before {
 		t.Fatal("a waiting call does not count")
 	}
 	if w.groups.Release(); len(budget.ledger) > 0 {
@@ -143,7 +143,7 @@ func TestALateTargetCountsAgainstTheBudget(t *testing.T) {
 		}
 		return n
 	}
-	if n := assigned(); n == 0 || budget.ledger["/10.0.0.1"] > *budget.bytesMax {
+	if n := assigned(); n == 0 || budget.of("/10.0.0.1") > *budget.bytesMax {
 		t.Fatalf("%d groups have their partitions, and the budget has %v", n, budget.ledger)
 	}
 	if *budget.bytesMax *= groups; assigned() != groups {

@@ -23,8 +23,9 @@ type Groups struct {
 	groups map[string]*group
 	timers machine.Timers[*group]
 	// offsets counts the committed offsets of all groups.
-	offsets      int
-	transactions transactions
+	offsets int
+	// transactions holds the open transactions by producer id.
+	transactions map[int64]*transaction
 	// cleanup is the time of the next check for expired offsets.
 	cleanup time.Time
 	// image is the newest metadata. For topicsChanged, see [consumer.Env].
@@ -38,7 +39,7 @@ type Groups struct {
 
 // New returns the state of an empty partition. random generates member ids.
 func New(limits Limits, budget Budget, random *rand.Rand) *Groups {
-	return &Groups{limits: limits, budget: budget, random: random, groups: map[string]*group{}, transactions: newTransactions()}
+	return &Groups{limits: limits, budget: budget, random: random, groups: map[string]*group{}, transactions: map[int64]*transaction{}}
 }
 
 // Size returns the number of groups and of committed offsets.

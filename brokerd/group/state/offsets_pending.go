@@ -17,20 +17,13 @@ const (
 	pendingOverhead, transactionOverhead = 320, 3 << 10
 )
 
-// transactions holds what the groups of a partition keep about transactional producers, by producer id.
-type transactions struct {
-	open map[int64]*transaction
-	// bytes is the usage that the budget has recorded for them.
-	bytes int
-}
-
-func newTransactions() transactions {
-	return transactions{open: map[int64]*transaction{}}
-}
-
 // transaction holds the pending offsets of a producer: their records are in the log, and its marker is not. Invariant:
 // the transaction is in group.undecided for exactly these keys.
-type transaction struct{ offsets map[pendingKey]Offset }
+type transaction struct {
+	offsets map[pendingKey]Offset
+	// firstGroup is charged for transactionOverhead.
+	firstGroup string
+}
 
 type pendingKey struct {
 	group     *group
@@ -52,20 +45,25 @@ func requestedBytes(req *kmsg.OffsetCommitRequest) int {
 	return size
 }
 
-func (s *Groups) chargeTransactions(bytes int) {
-	if bytes != 0 {
-		s.transactions.bytes += bytes
-		s.budget.Add(transactionsHost, bytes)
+func (s *Groups) chargePending(group string, bytes int) {
+	s.budget.Add(Owner{Group: group, Host: transactionsHost}, bytes)
+}
+
+// releasePending returns the memory of a transaction to the budget.
+func (s *Groups) releasePending(t *transaction) {
+	s.chargePending(t.firstGroup, -transactionOverhead)
+	for k, o := range t.offsets {
+		s.chargePending(k.group.id, -k.bytes(o))
 	}
 }
 
 // addPending applies an offset record of a transaction.
 func (s *Groups) addPending(producer int64, k pendingKey, o Offset) {
 	growth := k.bytes(o)
-	t := s.transactions.open[producer]
+	t := s.transactions[producer]
 	if t == nil {
-		t = &transaction{offsets: map[pendingKey]Offset{}}
-		s.transactions.open[producer] = t
+		t = &transaction{offsets: map[pendingKey]Offset{}, firstGroup: k.group.id}
+		s.transactions[producer] = t
 		growth += transactionOverhead
 	}
 	if g := k.group; g.undecided == nil {
@@ -77,7 +75,7 @@ func (s *Groups) addPending(producer int64, k pendingKey, o Offset) {
 		k.group.undecided[k.partition] = append(k.group.undecided[k.partition], t)
 	}
 	t.offsets[k] = o
-	s.chargeTransactions(growth)
+	s.chargePending(k.group.id, growth)
 }
 
 // dropPending applies a tombstone to the pending offsets of a partition. Compaction also lets the tombstone replace
@@ -85,7 +83,7 @@ func (s *Groups) addPending(producer int64, k pendingKey, o Offset) {
 func (s *Groups) dropPending(g *group, p Partition) {
 	k := pendingKey{g, p}
 	for _, t := range g.undecided[p] {
-		s.chargeTransactions(-k.bytes(t.offsets[k]))
+		s.chargePending(g.id, -k.bytes(t.offsets[k]))
 		delete(t.offsets, k)
 	}
 	delete(g.undecided, p)
@@ -96,15 +94,14 @@ func (s *Groups) dropPending(g *group, p Partition) {
 // Of two commits for a partition, the later record wins and not the later marker (I29). Compaction keeps the later
 // record too, so a coordinator loads the same offsets before and after it.
 func (s *Groups) endTransaction(marker *machine.Transaction) (decided []*group) {
-	t := s.transactions.open[marker.ProducerID]
+	t := s.transactions[marker.ProducerID]
 	if t == nil {
 		return nil
 	}
-	delete(s.transactions.open, marker.ProducerID)
-	freed := transactionOverhead
+	delete(s.transactions, marker.ProducerID)
+	s.releasePending(t)
 	for k, o := range t.offsets {
 		g, p := k.group, k.partition
-		freed += k.bytes(o)
 		if old, exists := g.offsets[p]; marker.Commit && (!exists || old.position < o.position) {
 			g.offsets[p] = o
 			if !exists {
@@ -119,6 +116,5 @@ func (s *Groups) endTransaction(marker *machine.Transaction) (decided []*group) 
 			decided = append(decided, g)
 		}
 	}
-	s.chargeTransactions(-freed)
 	return decided
 }

@@ -191,14 +191,24 @@ func (s *Groups) check(t tester) {
 }
 
 // ledger is a Budget without a limit.
-type ledger map[string]int
+type ledger map[Owner]int
 
-func (ledger) Allows(string, int) bool { return true }
+func (ledger) Allows(Owner, int) bool { return true }
 
-func (l ledger) Add(host string, bytes int) {
-	if l[host] += bytes; l[host] == 0 {
-		delete(l, host)
+func (l ledger) Add(o Owner, bytes int) {
+	if l[o] += bytes; l[o] == 0 {
+		delete(l, o)
 	}
+}
+
+// of returns the usage of a host.
+func (l ledger) of(host string) (sum int) {
+	for o, bytes := range l {
+		if o.Host == host {
+			sum += bytes
+		}
+	}
+	return sum
 }
 
 // checkBudget compares the budget with a recount of all classic groups. world.checkReload checks the KIP-848 groups.
@@ -217,13 +227,15 @@ func (s *Groups) checkBudget(t tester) {
 // consumerUsage returns the budget without the classic members, the pending offsets and the held calls.
 func (s *Groups) consumerUsage(t tester) ledger {
 	rest := maps.Clone(s.budget.(ledger))
-	rest.Add(transactionsHost, -s.checkTransactions(t))
+	for id, bytes := range s.checkTransactions(t) {
+		rest.Add(Owner{Group: id, Host: transactionsHost}, -bytes)
+	}
 	for _, g := range s.groups {
 		for host, bytes := range g.usage() {
-			rest.Add(host, -bytes)
+			rest.Add(g.owner(host), -bytes)
 		}
 		for _, c := range slices.Concat(g.decided, g.waiting) {
-			rest.Add(c.Host, -c.bytes)
+			rest.Add(g.owner(c.Host), -c.bytes)
 		}
 	}
 	return rest

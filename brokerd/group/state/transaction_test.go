@@ -40,13 +40,14 @@ func (w *world) cmdMarker(d *datadriven.TestData, words []string) {
 	w.ask("", NewMarker(m, partlog.MarkerSource{}))
 }
 
-// checkTransactions checks that transactions and groups refer to each other, and returns the memory that they use.
-func (s *Groups) checkTransactions(t tester) int {
-	bytes, pending, offsets := 0, 0, 0
-	for producer, txn := range s.transactions.open {
-		bytes += transactionOverhead
+// checkTransactions checks that transactions and groups refer to each other, and returns their memory by group.
+func (s *Groups) checkTransactions(t tester) map[string]int {
+	bytes, pending, offsets := map[string]int{}, 0, 0
+	for producer, txn := range s.transactions {
+		bytes[txn.firstGroup] += transactionOverhead
 		for k, o := range txn.offsets {
-			bytes, pending = bytes+k.bytes(o), pending+1
+			bytes[k.group.id] += k.bytes(o)
+			pending++
 			if s.groups[k.group.id] != k.group || !slices.Contains(k.group.undecided[k.partition], txn) {
 				t.Errorf("group %s lacks the pending offset of producer %d for %v", k.group.id, producer, k.partition)
 			}

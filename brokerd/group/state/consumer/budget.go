@@ -60,7 +60,7 @@ func (d *Draft) checkBudget(old member, id string, p *profile) *Refusal {
 	if old.id == "" {
 		growth += MemberOverhead + len(d.g.id)
 	}
-	if growth > 0 && !d.env.Budget.Allows(p.host, growth) {
+	if growth > 0 && !d.env.Budget.Allows(Owner{d.g.id, p.host}, growth) {
 		return refuse(kerr.CoordinatorNotAvailable, "group members use too much of the broker's memory; retry later")
 	}
 	return nil
@@ -87,7 +87,7 @@ func (d *Draft) hasRoomForTarget(host string) bool {
 			needed += partitionBytes * len(g.matches(m.regex))
 		}
 	}
-	return needed <= 2*held || d.env.Budget.Allows(host, needed-held)
+	return needed <= 2*held || d.env.Budget.Allows(Owner{d.g.id, host}, needed-held)
 }
 
 // newPartitionsBytes estimates the memory for assigning those of the topics that the group does not have yet.

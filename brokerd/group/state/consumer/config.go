@@ -57,12 +57,15 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Budget accounts for the memory of group members, by client host. All partitions of a broker share one (ADR 0051).
+// Owner is the group and the client host that a [Budget] charges.
+type Owner struct{ Group, Host string }
+
+// Budget accounts for the memory of group members. All partitions of a broker share one (ADR 0051).
 type Budget interface {
-	// Allows reports whether the members of host may use this many more bytes.
-	Allows(host string, bytes int) bool
-	// Add records a change in the usage of host. bytes is negative for a release.
-	Add(host string, bytes int)
+	// Allows reports whether the owner may use this many more bytes.
+	Allows(o Owner, bytes int) bool
+	// Add records a change in the owner's usage. bytes is negative for a release.
+	Add(o Owner, bytes int)
 }
 
 // Env is everything outside a group that one event depends on.

@@ -41,7 +41,7 @@ func (g *Group) Settle(env Env) {
 	for _, id := range slices.Sorted(maps.Keys(g.unsettled)) {
 		m, s := g.members[id], g.sessions[id]
 		if s != nil {
-			env.Budget.Add(s.host, -s.charged)
+			env.Budget.Add(Owner{g.id, s.host}, -s.charged)
 		}
 		if m == nil {
 			if s != nil {
@@ -65,12 +65,12 @@ func (g *Group) Settle(env Env) {
 			s.stepEnd = env.Now.Add(m.rebalanceTimeout)
 		}
 		s.settled, s.host, s.charged = m.assignment, m.host, g.bytesOf(m)
-		env.Budget.Add(s.host, s.charged)
+		env.Budget.Add(Owner{g.id, s.host}, s.charged)
 		g.timers.Arm(s, s.deadline())
 	}
 	g.unsettled = map[string]bool{} // clear would keep the size of a load
 	if g.charged != g.resolvedBytes {
-		env.Budget.Add(sharedHost, g.resolvedBytes-g.charged)
+		env.Budget.Add(Owner{g.id, sharedHost}, g.resolvedBytes-g.charged)
 		g.charged = g.resolvedBytes
 	}
 	if !g.counted {
@@ -84,9 +84,9 @@ func (g *Group) Settle(env Env) {
 // Release returns the group's memory to the budget. The group must not be used afterwards.
 func (g *Group) Release(env Env) {
 	for _, s := range g.sessions {
-		env.Budget.Add(s.host, -s.charged)
+		env.Budget.Add(Owner{g.id, s.host}, -s.charged)
 	}
-	env.Budget.Add(sharedHost, -g.charged)
+	env.Budget.Add(Owner{g.id, sharedHost}, -g.charged)
 	if g.counted {
 		env.Count(Counts{Groups: -1, Members: -int64(len(g.sessions))})
 	}
