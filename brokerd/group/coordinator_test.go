@@ -56,6 +56,25 @@ func committed(t *testing.T, c *Coordinator, group string) (int64, *kerr.Error) 
 	return g.Topics[0].Partitions[0].Offset, nil
 }
 
+// Otherwise the group would skip the first records of a re-created topic. sarama can send a retention time.
+func TestAnOffsetWithItsOwnRetentionBelongsToOneTopic(t *testing.T) {
+	within(t, func(t *testing.T, c *Coordinator, _ *fakeLog) {
+		deleted, recreated := [16]byte{1}, [16]byte{2}
+		c.Handle(t.Context(), "g", machine.Call{Request: &kmsg.OffsetCommitRequest{
+			Version: 2, Group: "g", Generation: -1, RetentionTimeMillis: 60_000,
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "foo", TopicID: deleted, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 77}}}},
+		}})
+		for id, want := range map[[16]byte]int64{deleted: 77, recreated: -1} {
+			resp := c.Handle(t.Context(), "g", machine.Call{Request: &kmsg.OffsetFetchRequest{Version: 8, Groups: []kmsg.OffsetFetchRequestGroup{
+				{Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", TopicID: id, Partitions: []int32{0}}}},
+			}}}).(*kmsg.OffsetFetchResponse)
+			if got := resp.Groups[0].Topics[0].Partitions[0].Offset; got != want {
+				t.Errorf("topic %x is at %d, want %d", id, got, want)
+			}
+		}
+	})
+}
+
 func refusal(code int16) *kerr.Error {
 	err, _ := kerr.ErrorForCode(code).(*kerr.Error) //nolint:errorlint // kerr returns nothing else
 	return err

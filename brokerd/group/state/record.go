@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
@@ -18,13 +19,16 @@ const (
 	offsetKeyOld, offsetKey int16 = 0, 1
 	// groupKey marks group metadata.
 	groupKey int16 = 2
-	// expiringOffsetValue is the only version with an explicit expiry time.
+	// expiringOffsetValue is the only version with an explicit expiry time. It is not written, because it has no topic id.
 	expiringOffsetValue int16 = 1
 	// offsetValue has the topic id in a tagged field, which Kafka ignores before 4.1.
 	offsetValue int16 = 4
 	// groupValue is the version that Kafka writes.
 	groupValue int16 = 3
 )
+
+// tagExpiry, on an offset, holds Offset.ExpiresMs. The number is far above those that Kafka assigns.
+const tagExpiry = 20000
 
 // ErrMalformed is returned for a record that cannot be decoded.
 var ErrMalformed = errors.New("malformed record in __consumer_offsets")
@@ -70,10 +74,10 @@ func offsetRecord(group string, p Partition, o *Offset) machine.Record {
 	}
 	value := kmsg.OffsetCommitValue{
 		Version: offsetValue, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, CommitTimestamp: o.CommittedMs,
-		ExpireTimestamp: o.ExpiresMs, TopicID: o.TopicID,
+		TopicID: o.TopicID,
 	}
 	if o.ExpiresMs >= 0 {
-		value.Version = expiringOffsetValue
+		value.UnknownTags.Set(tagExpiry, kbin.AppendInt64(nil, o.ExpiresMs))
 	}
 	r.Value = value.AppendTo(nil)
 	return r
@@ -153,6 +157,11 @@ func decodeOffset(r machine.Record) (entry, error) {
 	if value.Version == expiringOffsetValue {
 		e.offset.ExpiresMs = max(-1, value.ExpireTimestamp)
 	}
+	value.UnknownTags.Each(func(tag uint32, b []byte) {
+		if tag == tagExpiry && len(b) == 8 {
+			e.offset.ExpiresMs = max(-1, (&kbin.Reader{Src: b}).Int64())
+		}
+	})
 	return e, nil
 }
 
