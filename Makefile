@@ -154,15 +154,19 @@ record-kafka: clients
 
 # The directory is named after the pinned versions, so changing one reinstalls the clients.
 CLIENT_PINS := test/security/testdata/clients
-CLIENTS = $(TOOLS)/clients-$(shell { cat $(CLIENT_PINS)/pom.xml $(CLIENT_PINS)/requirements.txt; python3 -V 2>&1; } | cksum | cut -d' ' -f1)
+CLIENTS = $(TOOLS)/clients-$(shell { cat $(CLIENT_PINS)/pom.xml $(CLIENT_PINS)/requirements.txt $(CLIENT_PINS)/package-lock.json; python3 -V 2>&1; } | cksum | cut -d' ' -f1)
 
 # clients installs the Python and Java clients, and prints their directory. It needs pip, java 17 and mvn.
+# With npm, it also installs kafkajs.
 .PHONY: clients
 clients:
 	@dir='$(CLIENTS)'; if [ ! -e "$$dir/installed" ]; then \
 		python3 -m pip install -q --upgrade --no-deps --only-binary :all: --target "$$dir/python" -r $(CLIENT_PINS)/requirements.txt; \
 		mvn -q -B -f $(CLIENT_PINS)/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$$dir/java"; \
 		touch "$$dir/installed"; \
+	fi >&2; if [ ! -e "$$dir/node/node_modules/kafkajs" ] && command -v npm >/dev/null; then \
+		mkdir -p "$$dir/node" && cp $(CLIENT_PINS)/package*.json "$$dir/node"; \
+		(cd "$$dir/node" && npm ci --loglevel error --ignore-scripts --no-audit --no-fund); \
 	fi >&2; echo "$$dir"
 
 # Each tool has a stamp file named after its version, so changing the version reinstalls the tool.

@@ -126,7 +126,7 @@ suite() {
 		build_skiff
 		go run ./test/kafka -skiff "$SKIFF_BIN" -tools "${TOOLS:-bin/tools}" -run "${RUN:-}" "${args[@]:1}"
 		;;
-	long/programs) ## run Kafka Streams, Flink, franz-go's tests and other programs with transactions (RUN; needs pip, a JDK and mvn)
+	long/programs) ## run Kafka Streams, Flink, franz-go's tests and six client libraries with transactions (RUN; needs pip, npm, a JDK and mvn)
 		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)
 		export SKIFF_TEST_CLIENTS
 		verbose 60m "${RUN:-.}" ./test/programs -slow

@@ -16,13 +16,7 @@ import (
 func TestSaramaCommitsAndAborts(t *testing.T) {
 	c := start(t)
 	c.createTopics("in", "out")
-	config := sarama.NewConfig()
-	config.Producer.RequiredAcks = sarama.WaitForAll
-	config.Producer.Return.Successes = true
-	config.Producer.Idempotent = true
-	config.Producer.Transaction.ID = "sarama"
-	config.Net.MaxOpenRequests = 1 // sarama requires this for an idempotent producer
-	producer, err := sarama.NewSyncProducer(c.BootstrapServers(), config)
+	producer, err := sarama.NewSyncProducer(c.BootstrapServers(), saramaConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,6 +34,16 @@ func TestSaramaCommitsAndAborts(t *testing.T) {
 	c.awaitRecords("out", false, 50)
 	c.awaitExactlyOnce("out", want)
 	c.awaitCommittedOffsets("readers", 8)
+}
+
+func saramaConfig() *sarama.Config {
+	config := sarama.NewConfig()
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	config.Producer.Return.Successes = true
+	config.Producer.Idempotent = true
+	config.Producer.Transaction.ID = "sarama"
+	config.Net.MaxOpenRequests = 1 // sarama requires this for an idempotent producer
+	return config
 }
 
 func saramaTransaction(p sarama.SyncProducer, values []string, offset int64, commit bool) error {

@@ -205,7 +205,7 @@ func run(t *testing.T, cmd *exec.Cmd) *harness.Process {
 	return p
 }
 
-// installed returns the directory of the "java" or "python" clients, or skips the test.
+// installed returns the directory of the "java", "node" or "python" clients, or skips the test.
 func installed(t *testing.T, language string) string {
 	t.Helper()
 	dir := harness.InstalledClients(language)
