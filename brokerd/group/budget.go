@@ -45,8 +45,7 @@ func (b *memberBudget) Allows(o state.Owner, bytes int) bool {
 		return true
 	}
 	b.log.Warn("group request rejected: members use too much memory", "group", fmt.Sprintf("%.200s", o.Group), "address", o.Host,
-		"requested", bytes, "used_by_group", usedByGroup, "used_by_address", usedByHost, "used", used, "limit", b.limit,
-		"fix", "find groups with unexpected members with `skiff group list` and stop their clients, or give the broker more memory")
+		"requested", bytes, "used_by_group", usedByGroup, "used_by_address", usedByHost, "used", used, "limit", b.limit)
 	return false
 }
 
