@@ -68,8 +68,8 @@ func connectionsFor(memory int64, files int) int {
 	return max(most, 1)
 }
 
-// plainBytesFor returns the size to which one batch may be decompressed. A growing buffer briefly needs
-// up to four times as much.
+// plainBytesFor returns the size to which one batch may be decompressed. Only one such batch is in memory, and it
+// briefly needs up to four times as much.
 func plainBytesFor(memory int64) int {
 	return int(BudgetsFor(memory).Requests / 2)
 }

@@ -84,6 +84,7 @@ func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.C
 	configs := []*controllerv1.TopicConfig{
 		{Key: topicconfig.MaxMessageBytes, Value: proto.String(strconv.Itoa(coordinatorMessageBytesMax))},
 		{Key: topicconfig.CleanupPolicy, Value: proto.String("compact")},
+		{Key: topicconfig.CompressionType, Value: proto.String("producer")},
 		{Key: topicconfig.RetentionMs, Value: proto.String("-1")},
 		{Key: topicconfig.RetentionBytes, Value: proto.String("-1")},
 		{Key: topicconfig.SegmentBytes, Value: proto.String(strconv.Itoa(int(t.SegmentBytes)))},

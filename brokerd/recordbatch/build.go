@@ -27,8 +27,8 @@ type Producer struct {
 	BaseSequence int32
 }
 
-// Build encodes records as one batch. It ignores Record.Offset and numbers them from BaseOffset. Produced batches are
-// stored as they arrive, so Build is only for tests, tools and the broker's own records.
+// Build encodes records as one batch. It ignores Record.Offset and numbers them from BaseOffset. It is only for
+// tests, tools and the broker's own records.
 func Build(records []Record, o BuildOptions) ([]byte, error) {
 	if len(records) == 0 || len(records) > math.MaxInt32 {
 		return nil, fmt.Errorf("%w: cannot build a batch of %d records", ErrInvalidRecord, len(records))
@@ -44,14 +44,14 @@ func Build(records []Record, o BuildOptions) ([]byte, error) {
 	}
 	h := Header{
 		BaseOffset: o.BaseOffset, LeaderEpoch: o.LeaderEpoch, Magic: magicV2,
-		Attributes:      o.Attributes&^AttrCodecMask | int16(o.Codec),
+		Attributes:      o.Attributes,
 		LastOffsetDelta: int32(len(records) - 1), BaseTimestamp: base, MaxTimestamp: newest,
 		ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1, RecordCount: int32(len(records)),
 	}
 	if o.Producer != nil {
 		h.ProducerID, h.ProducerEpoch, h.BaseSequence = o.Producer.ID, o.Producer.Epoch, o.Producer.BaseSequence
 	}
-	return h.wrap(plain, o.Xerial)
+	return new(workspace).wrap(h, plain, Compression{Codec: o.Codec, Xerial: o.Xerial})
 }
 
 // append encodes the header. It does not compute the CRC.

@@ -2,10 +2,11 @@ package recordbatch
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
-	"fmt"
+	"errors"
 	"io"
-	"sync"
+	"slices"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
@@ -13,42 +14,74 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
+// Compression describes how to compress records.
+type Compression struct {
+	Codec Codec
+	// Level has the meaning of Kafka's compression.CODEC.level. 0 is the default of each codec.
+	Level int
+	// Xerial frames snappy as Java's clients do.
+	Xerial bool
+}
+
+// CompressionOf converts a topic's compression.type and level. It returns nil for an empty name.
+func CompressionOf(name string, level int) *Compression {
+	if name == "" {
+		return nil
+	}
+	codec := max(CodecNone, Codec(slices.Index(codecNames[:], name))) // a topic calls CodecNone "uncompressed"
+	return &Compression{Codec: codec, Level: level, Xerial: true}
+}
+
+type encoder interface {
+	io.WriteCloser
+	Reset(io.Writer)
+}
+
+// lz4FastLevel is Kafka's default level. It selects the fast compressor, and all other levels the thorough one.
+const lz4FastLevel = 9
+
+// newEncoder returns an encoder for gzip, lz4 or zstd.
+func (c Compression) newEncoder() (encoder, error) {
+	if c.Codec == CodecGzip {
+		return gzip.NewWriterLevel(nil, cmp.Or(c.Level, gzip.DefaultCompression))
+	}
+	if c.Codec == CodecZstd { // the library's best level needs more than 30 MB
+		level := min(zstd.EncoderLevelFromZstd(cmp.Or(c.Level, 3)), zstd.SpeedBetterCompression)
+		return zstd.NewWriter(nil, zstd.WithEncoderLevel(level), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	}
+	w, level := lz4.NewWriter(nil), lz4.Fast
+	if c.Level > 0 && c.Level != lz4FastLevel {
+		level = lz4.Level1 << ((c.Level - 1) / 2)
+	}
+	return w, w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.CompressionLevelOption(level))
+}
+
 // compress is the reverse of decompress.
-func compress(codec Codec, plain []byte, xerial bool) ([]byte, error) {
-	switch codec {
-	case CodecNone:
+func (w *workspace) compress(c Compression, plain []byte) ([]byte, error) {
+	switch {
+	case c.Codec == CodecNone:
 		return plain, nil
-	case CodecGzip:
-		return compressStream(plain, func(w io.Writer) io.WriteCloser { return gzip.NewWriter(w) })
-	case CodecSnappy:
-		if xerial {
-			return xerialFrame(plain), nil
-		}
+	case c.Codec == CodecSnappy && c.Xerial:
+		return xerialFrame(plain), nil
+	case c.Codec == CodecSnappy:
 		return snappy.Encode(nil, plain), nil
-	case CodecLZ4:
-		return compressStream(plain, func(w io.Writer) io.WriteCloser { return lz4.NewWriter(w) })
-	case CodecZstd:
-		encoder, err := zstdEncoder()
+	case w.encoders[c.Codec] == nil || w.levels[c.Codec] != c.Level:
+		e, err := c.newEncoder()
 		if err != nil {
 			return nil, err
 		}
-		return encoder.EncodeAll(plain, nil), nil
+		w.encoders[c.Codec], w.levels[c.Codec] = e, c.Level
 	}
-	return nil, fmt.Errorf("%w: %d", ErrUnsupportedCodec, codec)
-}
-
-var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) { return zstd.NewWriter(nil) })
-
-func compressStream(plain []byte, open func(io.Writer) io.WriteCloser) ([]byte, error) {
 	var out bytes.Buffer
-	w := open(&out)
-	if _, err := w.Write(plain); err != nil {
-		return nil, err
+	e := w.encoders[c.Codec]
+	if z, ok := e.(*zstd.Encoder); ok {
+		z.ResetContentSize(&out, int64(len(plain))) // without it, kafka-python reads at most 1 MiB
+	} else {
+		e.Reset(&out)
 	}
-	if err := w.Close(); err != nil {
-		return nil, err
-	}
-	return out.Bytes(), nil
+	_, err := e.Write(plain)
+	err = errors.Join(err, e.Close())
+	return out.Bytes(), err
 }
 
 // xerialBlockBytes is the block size of xerial's framing.

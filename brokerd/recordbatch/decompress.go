@@ -6,179 +6,119 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
-	"sync"
 
-	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
-	"github.com/pierrec/lz4/v4"
 )
 
-const (
-	// firstBufferBytes is the initial output buffer size. The buffer grows only as data is decompressed.
-	firstBufferBytes = 64 << 10
-	// plainBytesMax caps the maxBytes argument.
-	plainBytesMax = 1 << 30
-	// snappyExpansionMax is an upper bound on snappy's compression ratio. Its densest element turns 3 bytes into 64.
-	snappyExpansionMax = 64
-	// smallPlainBytes is the decompressed size up to which batches are processed in parallel.
-	smallPlainBytes = 2 << 20
-)
+// spareBytes is the room in a buffer beyond the limit. It fits one zstd block, which distinguishes oversized input from
+// corrupt input.
+const spareBytes = 128 << 10
 
-// smallSlots and largeSlot are semaphores for the decompressed batches in this process.
-var smallSlots, largeSlot = make(chan struct{}, runtime.GOMAXPROCS(0)), make(chan struct{}, 1)
+var errTrailing = errors.New("expected one complete frame, and no bytes after it")
 
-// withPlain passes the uncompressed records to use, which must not block or decompress another batch.
+// decompress returns the uncompressed records of a batch, or ErrExpansion if they exceed maxBytes.
 //
-// A request of 4 KiB can expand to maxBytes, so the request budget does not bound this memory (I20). Instead, only one
-// large batch is decompressed at a time, and small batches do not wait for it.
-func withPlain(codec Codec, body []byte, maxBytes int, use func(plain []byte) error) error {
-	attempt := func(slots chan struct{}, limit int) error {
-		if codec != CodecNone {
-			slots <- struct{}{}
-			defer func() { <-slots }()
+// It accepts only what Java, librdkafka and the Go clients all read. The Go libraries alone accept more.
+func (w *workspace) decompress(codec Codec, body []byte, maxBytes int) (plain []byte, err error) {
+	if size := maxBytes + spareBytes; codec != CodecNone {
+		if cap(w.plain) < size {
+			w.plain = make([]byte, size)
 		}
-		plain, err := decompress(codec, body, limit)
-		if err != nil {
-			return err
-		}
-		return use(plain)
+		plain = w.plain[:0:size]
 	}
-	err := attempt(smallSlots, min(maxBytes, smallPlainBytes))
-	if maxBytes > smallPlainBytes && errors.Is(err, ErrExpansion) {
-		return attempt(largeSlot, maxBytes)
-	}
-	return err
-}
-
-// decompress returns the uncompressed records of a batch, or ErrExpansion if they exceed maxBytes. It trusts a length
-// in the input only if the input is large enough to expand to it, so a tiny request cannot cause a huge allocation.
-func decompress(codec Codec, body []byte, maxBytes int) ([]byte, error) {
-	maxBytes = min(max(maxBytes, 0), plainBytesMax)
-	var plain []byte
-	var err error
-	switch codec {
+	switch codec { // each function appends to plain, within its capacity
 	case CodecNone:
-		plain, err = body, nil
+		plain = body
 	case CodecGzip:
-		plain, err = gunzip(body, maxBytes)
+		plain, err = w.gunzip(plain, body)
 	case CodecSnappy:
-		plain, err = unsnappy(body, maxBytes)
+		plain, err = unsnappy(plain, body)
 	case CodecLZ4:
-		plain, err = unlz4(body, maxBytes)
+		plain, err = w.unlz4(plain, body)
 	case CodecZstd:
-		plain, err = unzstd(body, maxBytes)
+		plain, err = w.unzstd(plain, body)
 	default:
 		return nil, fmt.Errorf("%w: %d", ErrUnsupportedCodec, codec)
 	}
 	switch {
-	case errors.Is(err, ErrExpansion):
-		return nil, err
+	case len(plain) > maxBytes, errors.Is(err, ErrExpansion), errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		return nil, fmt.Errorf("%w of %d bytes", ErrExpansion, maxBytes)
 	case err != nil:
 		return nil, fmt.Errorf("%w: decompress %s: %w", ErrInvalidRecord, codec, err)
-	case len(plain) > maxBytes:
-		return nil, expansionError(maxBytes)
 	}
 	return plain, nil
 }
 
-func expansionError(maxBytes int) error {
-	return fmt.Errorf("%w of %d bytes", ErrExpansion, maxBytes)
-}
-
-// readCapped reads r to its end, but not past maxBytes.
-func readCapped(r io.Reader, maxBytes int) ([]byte, error) {
-	var out bytes.Buffer
-	out.Grow(min(maxBytes, firstBufferBytes) + bytes.MinRead)
-	if _, err := out.ReadFrom(io.LimitReader(r, int64(maxBytes)+1)); err != nil {
+// gunzip reads one gzip member, because librdkafka silently skips any further one.
+func (w *workspace) gunzip(plain, body []byte) ([]byte, error) {
+	in := bytes.NewReader(body)
+	defer in.Reset(nil) // the workspace must not keep the request alive
+	if err := w.gzip.Reset(in); err != nil {
 		return nil, err
 	}
-	if out.Len() > maxBytes {
-		return nil, expansionError(maxBytes)
+	if flags := body[3]; flags >= 1<<5 {
+		return nil, fmt.Errorf("the flags %#x have reserved bits", flags)
 	}
-	return out.Bytes(), nil
+	w.gzip.Multistream(false)
+	plain, err := readInto(plain, &w.gzip)
+	if err == nil && in.Len() > 0 {
+		return nil, errTrailing
+	}
+	return plain, err
 }
 
-var gzipReaders = sync.Pool{New: func() any { return new(gzip.Reader) }}
-
-func gunzip(body []byte, maxBytes int) ([]byte, error) {
-	r := gzipReaders.Get().(*gzip.Reader)
-	defer gzipReaders.Put(r)
-	if err := r.Reset(bytes.NewReader(body)); err != nil {
-		return nil, err
-	}
-	return readCapped(r, maxBytes)
-}
-
-var lz4Readers = sync.Pool{New: func() any { return lz4.NewReader(nil) }}
-
-func unlz4(body []byte, maxBytes int) ([]byte, error) {
-	r := lz4Readers.Get().(*lz4.Reader)
-	defer lz4Readers.Put(r)
-	r.Reset(bytes.NewReader(body))
-	return readCapped(r, maxBytes)
-}
-
-// zstdBlockBytes is the maximum output of one zstd block, and zstdBlockBytesMin is its minimum encoded size.
-const (
-	zstdBlockBytes    = 128 << 10
-	zstdBlockBytesMin = 4
-)
-
-// zstdDecoder is shared and used only through DecodeAll, which is limited to the capacity of its output buffer.
-// Streaming would allocate a window of whatever size the frame declares.
-var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-	return zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderLowmem(true))
-})
-
-// unzstd retries with a larger buffer as long as the output fills it. The buffer may exceed maxBytes by one block,
-// which distinguishes oversized input from corrupt input.
-func unzstd(body []byte, maxBytes int) ([]byte, error) {
-	decoder, err := zstdDecoder()
-	if err != nil {
-		return nil, err
-	}
-	most := maxBytes + zstdBlockBytes
-	size := min(most, max(firstBufferBytes, 4*len(body))+zstdBlockBytes)
-	var frame zstd.Header
-	if err := frame.Decode(body); err == nil && frame.HasFCS {
-		if frame.FrameContentSize > uint64(maxBytes) {
-			return nil, expansionError(maxBytes)
-		}
-		if frame.FrameContentSize > uint64(len(body)/zstdBlockBytesMin+1)*zstdBlockBytes {
-			return nil, zstd.ErrFrameSizeMismatch
-		}
-		size = int(frame.FrameContentSize)
-	}
-	for {
-		plain, err := decoder.DecodeAll(body, make([]byte, 0, size))
-		switch {
-		case err == nil:
+// readInto reads r to its end, but not past the capacity of plain.
+func readInto(plain []byte, r io.Reader) ([]byte, error) {
+	for len(plain) < cap(plain) {
+		n, err := r.Read(plain[len(plain):cap(plain)])
+		if plain = plain[:len(plain)+n]; errors.Is(err, io.EOF) {
 			return plain, nil
-		case len(plain) > maxBytes || size >= most && errors.Is(err, zstd.ErrDecoderSizeExceeded):
-			return nil, expansionError(maxBytes)
-		case size >= most || len(plain)+zstdBlockBytes < size && !errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		} else if err != nil {
 			return nil, err
 		}
-		size = min(most, 4*max(size, zstdBlockBytes))
 	}
+	return nil, ErrExpansion
+}
+
+// zstdWindowBytesMax is the largest window that Java's consumer reads.
+const zstdWindowBytesMax = 1 << 27
+
+// mustNewZstdDecoder returns a decoder for DecodeAll, which is limited to the capacity of its output buffer. Streaming would
+// allocate a window of whatever size the frame declares.
+func mustNewZstdDecoder() *zstd.Decoder {
+	d, err := zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxWindow(zstdWindowBytesMax), zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		panic(err) // the options are constant
+	}
+	return d
+}
+
+var emptyZstdFrame = []byte{0x28, 0xb5, 0x2f, 0xfd, 0x20, 0, 1, 0, 0}
+
+func (w *workspace) unzstd(plain, body []byte) ([]byte, error) {
+	plain, err := w.zstd.DecodeAll(body, plain)
+	_, released := w.zstd.DecodeAll(emptyZstdFrame, nil) // the decoder keeps its last input and output alive
+	return plain, errors.Join(err, released)
 }
 
 // xerialMagic starts the snappy framing that most clients use: the magic, two int32 versions, and then blocks with an
 // int32 length prefix.
 var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
-const xerialHeaderBytes = 16
+const (
+	xerialHeaderBytes = 16
+	// snappyExpansionMax is an upper bound on snappy's compression ratio. Its densest element turns 3 bytes into 64.
+	snappyExpansionMax = 64
+)
 
-func unsnappy(body []byte, maxBytes int) ([]byte, error) {
+func unsnappy(plain, body []byte) ([]byte, error) {
 	if !bytes.HasPrefix(body, xerialMagic) {
-		return appendSnappyBlock(nil, body, maxBytes)
+		return appendSnappyBlock(plain, body)
 	}
 	if len(body) < xerialHeaderBytes {
 		return nil, io.ErrUnexpectedEOF
 	}
-	var plain []byte
 	for rest := body[xerialHeaderBytes:]; len(rest) > 0; {
 		if len(rest) < 4 {
 			return nil, io.ErrUnexpectedEOF
@@ -188,7 +128,7 @@ func unsnappy(body []byte, maxBytes int) ([]byte, error) {
 			return nil, io.ErrUnexpectedEOF
 		}
 		var err error
-		if plain, err = appendSnappyBlock(plain, rest[4:4+length], maxBytes); err != nil {
+		if plain, err = appendSnappyBlock(plain, rest[4:4+length]); err != nil {
 			return nil, err
 		}
 		rest = rest[4+length:]
@@ -196,22 +136,17 @@ func unsnappy(body []byte, maxBytes int) ([]byte, error) {
 	return plain, nil
 }
 
-func appendSnappyBlock(plain, block []byte, maxBytes int) ([]byte, error) {
+func appendSnappyBlock(plain, block []byte) ([]byte, error) {
 	size, err := snappy.DecodedLen(block)
 	switch {
 	case err != nil:
 		return nil, err
-	case size > maxBytes-len(plain):
-		return nil, expansionError(maxBytes)
 	case size > snappyExpansionMax*len(block):
 		return nil, snappy.ErrCorrupt
+	case size > cap(plain)-len(plain):
+		return nil, ErrExpansion
 	}
-	out, err := snappy.Decode(nil, block)
-	if err != nil {
-		return nil, err
-	}
-	if plain == nil {
-		return out, nil
-	}
-	return append(plain, out...), nil
+	end := len(plain) + size
+	_, err = snappy.DecodeStrict(plain[len(plain):end], block) // Decode also accepts S2, which only Go reads
+	return plain[:end], err
 }

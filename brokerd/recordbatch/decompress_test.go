@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"io"
 	"math"
 	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"weak"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -54,38 +54,28 @@ func TestStreamsOfUnknownLength(t *testing.T) {
 
 // The length in the first frame does not cover the following frames.
 func TestFramesOneAfterTheOther(t *testing.T) {
-	for codec := CodecGzip; codec <= CodecZstd; codec++ {
-		if codec == CodecSnappy {
-			continue // has no frames
-		}
-		want := bytes.Repeat([]byte("again and again "), 30_000)
-		body, err := compress(codec, want, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		both := append(bytes.Clone(body), body...)
-		plain, err := decompress(codec, both, math.MaxInt)
-		if err != nil || len(plain) != 2*len(want) {
-			t.Fatalf("%s: %d bytes of %d, %v", codec, len(plain), 2*len(want), err)
-		}
-		if _, err := decompress(codec, both, 2*len(want)-1); !errors.Is(err, ErrExpansion) {
-			t.Fatalf("%s: %v", codec, err)
-		}
+	want := bytes.Repeat([]byte("again and again "), 100_000)
+	both := bytes.Repeat(mustCompress(t, Compression{Codec: CodecZstd}, want), 2)
+	if plain, err := decompress(CodecZstd, both, math.MaxInt); err != nil || len(plain) != 2*len(want) {
+		t.Fatalf("%d bytes of %d, %v", len(plain), 2*len(want), err)
 	}
+	if _, err := decompress(CodecZstd, both, 2*len(want)-1); !errors.Is(err, ErrExpansion) {
+		t.Fatal(err)
+	}
+}
+
+func decompress(codec Codec, body []byte, maxBytes int) (out []byte, err error) {
+	err = withPlain(codec, body, maxBytes, func(_ *workspace, plain []byte) error { out = bytes.Clone(plain); return nil })
+	return out, err
 }
 
 func checkStream(t *testing.T, want []byte, level zstd.EncoderLevel) {
 	t.Helper()
-	body, err := compressStream(want, func(w io.Writer) io.WriteCloser {
-		encoder, err := zstd.NewWriter(w, zstd.WithEncoderLevel(level))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return flushing{encoder}
-	})
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(level))
 	if err != nil {
 		t.Fatal(err)
 	}
+	body := encoded(t, flushing{encoder}, want)
 	size := len(want)
 	for _, most := range []int{size, size + 1, 2*size + 5, math.MaxInt} {
 		if plain, err := decompress(CodecZstd, body, most); err != nil || !bytes.Equal(plain, want) {
@@ -117,6 +107,11 @@ func (f flushing) Write(b []byte) (int, error) {
 
 // Each codec gets an almost empty frame whose header announces the maximum size.
 func TestClaimedSizesAreNotAllocated(t *testing.T) {
+	for range smallLanes { // each slot allocates its buffer once
+		if _, err := decompress(CodecSnappy, []byte{0}, 1<<30); err != nil {
+			t.Fatal(err)
+		}
+	}
 	claim := binary.AppendUvarint(nil, 512<<20)
 	for name, body := range map[string][]byte{
 		"snappy":        claim,
@@ -161,5 +156,27 @@ func TestTheHeadersOfARecordAreLimited(t *testing.T) {
 	b := mustBuild(t, []Record{{Headers: make([]RecordHeader, 100_000)}}, BuildOptions{})
 	if err := Iterate(b, 1<<20, func(Record) bool { return true }); !errors.Is(err, ErrInvalidRecord) {
 		t.Fatalf("got %v, want %v", err, ErrInvalidRecord)
+	}
+}
+
+func TestSmallerBatchesDoNotWaitForLargerOnes(t *testing.T) {
+	everyCodec(t, func(t *testing.T, o BuildOptions) {
+		for i, busy := range []lane{largeLane, mediumLane} {
+			s := <-busy
+			defer func() { busy <- s }()
+			b := mustBuild(t, []Record{{Value: make([]byte, []int{3 << 20, 1 << 20}[i])}}, o)
+			if err := Iterate(b, 128<<20, func(Record) bool { return true }); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+func TestAnIdleLaneFreesItsLargeBuffer(t *testing.T) {
+	b := mustBuild(t, someRecords(30, 100_000), BuildOptions{Codec: CodecZstd})
+	var buffer weak.Pointer[byte]
+	err := Iterate(b, capBytes, func(r Record) bool { buffer = weak.Make(&r.Value[0]); return false })
+	if runtime.GC(); err != nil || buffer.Value() != nil {
+		t.Errorf("the buffer is still in memory: %v", err)
 	}
 }

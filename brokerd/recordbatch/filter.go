@@ -25,7 +25,7 @@ func Filters(maxBytes int) func(batch []byte, horizonMs int64, keep func(offset 
 
 // Filter returns a batch with only the records for which keep returns true, like Kafka's MemoryRecords.filterTo. It
 // keeps offsets, producer fields and codec, and updates the max timestamp. It returns nil if no record is left, and b
-// itself if nothing changes. It decompresses at most maxBytes.
+// itself if nothing changes. It decompresses at most maxBytes. keep must not block.
 //
 // If a tombstone or a marker is left and the batch has no delete horizon yet, Filter sets it to horizonMs. After that
 // time, compaction may remove the tombstone or the marker (KIP-534).
@@ -37,13 +37,20 @@ func Filter(b []byte, maxBytes int, horizonMs int64, keep func(Record) bool) ([]
 	if h.Size() != int64(len(b)) {
 		return nil, fmt.Errorf("%w: length says %d bytes, got %d", ErrCorrupt, h.Size(), len(b))
 	}
-	plain, err := decompress(h.Codec(), b[HeaderBytes:], maxBytes)
-	if err != nil {
-		return nil, err
-	}
+	var filtered []byte
+	err = withPlain(h.Codec(), b[HeaderBytes:], maxBytes, func(w *workspace, plain []byte) (err error) {
+		filtered, err = w.filter(b, plain, horizonMs, keep)
+		return err
+	})
+	return filtered, err
+}
+
+// filter is Filter for a batch and its uncompressed records.
+func (w *workspace) filter(b, plain []byte, horizonMs int64, keep func(Record) bool) ([]byte, error) {
+	h := decode(b)
 	stays := make([]bool, 0, min(int(h.RecordCount), len(plain)))
 	count, newest, tombstones := int32(0), int64(-1), false
-	err = iteratePlain(h, plain, func(r Record) bool {
+	err := iteratePlain(h, plain, func(r Record) bool {
 		stay := keep(r)
 		stays = append(stays, stay)
 		if stay {
@@ -69,7 +76,7 @@ func Filter(b []byte, maxBytes int, horizonMs int64, keep func(Record) bool) ([]
 		h.MaxTimestamp = newest
 	}
 	h.RecordCount = count
-	return h.wrap(refill(was, h, plain, stays), bytes.HasPrefix(b[HeaderBytes:], xerialMagic))
+	return w.wrap(h, refill(was, h, plain, stays), Compression{Codec: h.Codec(), Xerial: bytes.HasPrefix(b[HeaderBytes:], xerialMagic)})
 }
 
 // refill encodes the kept records with timestamps relative to the new header.
@@ -88,9 +95,10 @@ func refill(was, now Header, plain []byte, stays []bool) []byte {
 	return out
 }
 
-// wrap compresses the records and returns a complete batch with this header.
-func (h Header) wrap(plain []byte, xerial bool) ([]byte, error) {
-	body, err := compress(h.Codec(), plain, xerial)
+// wrap compresses the records and returns a complete batch with the header h.
+func (w *workspace) wrap(h Header, plain []byte, c Compression) ([]byte, error) {
+	h.Attributes = h.Attributes&^AttrCodecMask | int16(c.Codec)
+	body, err := w.compress(c, plain)
 	if err != nil {
 		return nil, fmt.Errorf("compress %s: %w", h.Codec(), err)
 	}

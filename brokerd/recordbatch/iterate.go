@@ -16,7 +16,11 @@ func Iterate(b []byte, maxBytes int, visit func(Record) bool) error {
 	if h.Size() > int64(len(b)) {
 		return fmt.Errorf("%w: only %d of %d bytes are present", ErrCorrupt, len(b), h.Size())
 	}
-	return withPlain(h.Codec(), b[HeaderBytes:h.Size()], maxBytes, func(plain []byte) error { return iteratePlain(h, plain, visit) })
+	body := b[HeaderBytes:h.Size()]
+	if h.Codec() == CodecNone && len(body) <= maxBytes {
+		return iteratePlain(h, body, visit)
+	}
+	return withPlain(h.Codec(), body, maxBytes, func(_ *workspace, plain []byte) error { return iteratePlain(h, plain, visit) })
 }
 
 func iteratePlain(h Header, plain []byte, visit func(Record) bool) error {

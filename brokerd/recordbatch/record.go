@@ -69,9 +69,15 @@ func (s *scanner) varlong() int64 {
 
 // varint reads a zigzag varint of up to 32 bits.
 func (s *scanner) varint() int32 {
+	if len(s.rest) > 0 && s.rest[0] < 0x80 {
+		b := int32(s.rest[0])
+		s.rest = s.rest[1:]
+		return b>>1 ^ -(b & 1)
+	}
+	before := len(s.rest)
 	v := s.varlong()
-	if v < math.MinInt32 || v > math.MaxInt32 {
-		s.fail("varint %d does not fit 32 bits", v)
+	if v < math.MinInt32 || v > math.MaxInt32 || before-len(s.rest) > binary.MaxVarintLen32 {
+		s.fail("varint %d has more than 32 bits or 5 bytes", v)
 		return 0
 	}
 	return int32(v)
@@ -99,7 +105,7 @@ func (s *scanner) record(headers []RecordHeader) rawRecord {
 	r := rawRecord{timestampDelta: body.varlong(), offsetDelta: body.varint(), key: body.bytes(true), value: body.bytes(true)}
 	n := body.varint()
 	if n < 0 || n > headersMax || int64(n)*minHeaderBytes > int64(len(body.rest)) {
-		body.fail("header count %d is invalid for the remaining %d bytes", n, len(body.rest))
+		body.fail("header count %d is above %d, or invalid for the remaining %d bytes", n, headersMax, len(body.rest))
 		n = 0
 	}
 	for range n {

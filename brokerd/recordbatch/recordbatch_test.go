@@ -38,12 +38,25 @@ func mustBuild(t testing.TB, records []Record, o BuildOptions) []byte {
 	return b
 }
 
+func cloned(r Record) Record {
+	c := Record{Offset: r.Offset, TimestampMs: r.TimestampMs, Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
+	for _, h := range r.Headers {
+		c.Headers = append(c.Headers, RecordHeader{bytes.Clone(h.Key), bytes.Clone(h.Value)})
+	}
+	return c
+}
+
+// newestOf returns the max timestamp of the batch that CheckRecords has returned, and checks its checksum.
+func newestOf(stored []byte, err error) (int64, error) {
+	h, invalid := Validate(stored, Limits{})
+	return h.MaxTimestamp, errors.Join(err, invalid)
+}
+
 func collect(t testing.TB, b []byte) []Record {
 	t.Helper()
 	var records []Record
 	err := Iterate(b, capBytes, func(r Record) bool {
-		r.Headers = append([]RecordHeader(nil), r.Headers...)
-		records = append(records, r)
+		records = append(records, cloned(r))
 		return true
 	})
 	if err != nil {
@@ -70,7 +83,7 @@ func TestRecordsSurviveEachCodec(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			newest, err := CheckRecords(b, h, anyTime(false))
+			newest, err := newestOf(CheckRecords(b, h, anyTime(false)))
 			if err != nil || newest != h.MaxTimestamp {
 				t.Fatalf("newest %d, header %+v: %v", newest, h, err)
 			}
@@ -134,7 +147,6 @@ func TestValidateRefuses(t *testing.T) {
 		{"a wrong checksum", func(b []byte) []byte { b[len(b)-1]++; return b }, ErrCorrupt},
 		{"codec 5", func(b []byte) []byte { b[22] |= 5; return sealed(b) }, ErrUnsupportedCodec},
 		{"a control batch", func(b []byte) []byte { b[22] |= byte(AttrControl); return sealed(b) }, ErrInvalidRecord},
-		{"append time", func(b []byte) []byte { b[22] |= byte(AttrLogAppendTime); return sealed(b) }, ErrInvalidTimestamp},
 		{"no records", func(b []byte) []byte { be.PutUint32(b[57:], 0); return sealed(b) }, ErrInvalidRecord},
 		{"a negative count", func(b []byte) []byte { be.PutUint32(b[57:], 1<<31); return sealed(b) }, ErrInvalidRecord},
 		{"a delta that is not count-1", func(b []byte) []byte { be.PutUint32(b[23:], 7); return sealed(b) }, ErrInvalidRecord},
@@ -180,19 +192,18 @@ func TestValidateRecordsRefuses(t *testing.T) {
 		{"a key longer than its record", []byte{12, 0, 0, 0, 0x7e, 1, 0}},
 		{"a key of length -2", []byte{12, 0, 0, 0, 3, 1, 0}},
 		{"more headers than bytes", []byte{14, 0, 0, 0, 1, 1, 0x7e, 0}},
+		{"a length of 6 bytes", append(plain(rawRecord{}), 0x8c, 0x80, 0x80, 0x80, 0x80, 0, 0, 0, 2, 1, 1, 0)},
+		{"a header without a key", append(plain(rawRecord{}), 16, 0, 0, 2, 1, 1, 2, 1, 1)},
 		{"a varint of 11 bytes", bytes.Repeat([]byte{0xff}, 11)},
 		{"bytes after the headers", []byte{16, 0, 0, 0, 1, 1, 0, 9, 9}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			b := append(mustBuild(t, []Record{{}, {}}, BuildOptions{})[:HeaderBytes:HeaderBytes], test.body...)
-			binary.BigEndian.PutUint32(b[8:], uint32(len(b)-prefixBytes))
-			h, err := Validate(sealed(b), Limits{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := CheckRecords(b, h, anyTime(true)); !errors.Is(err, ErrInvalidRecord) {
-				t.Fatalf("got %v, want %v", err, ErrInvalidRecord)
-			}
+			everyCodec(t, func(t *testing.T, o BuildOptions) {
+				body := mustCompress(t, Compression{Codec: o.Codec, Xerial: o.Xerial}, test.body)
+				if _, err := accept(batchWith(o.Codec, 2, body), nil); !errors.Is(err, ErrInvalidRecord) {
+					t.Fatalf("got %v, want %v", err, ErrInvalidRecord)
+				}
+			})
 		})
 	}
 }
@@ -311,8 +322,7 @@ func FuzzIterate(f *testing.F) {
 			}
 			last = r.Offset
 			plain += len(r.Key) + len(r.Value)
-			r.Headers = append([]RecordHeader(nil), r.Headers...)
-			records = append(records, r)
+			records = append(records, cloned(r))
 			return true
 		})
 		if plain > small {

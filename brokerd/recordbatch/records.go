@@ -25,6 +25,9 @@ type Rules struct {
 	MaxPlainBytes int
 	// MaxRecordBytes bounds each record of a compressed batch (max.decompressed.message.bytes); 0 is no limit.
 	MaxRecordBytes int
+	// Compression is the topic's compression.type, or nil to keep the producer's. As in Kafka, a batch that has this codec
+	// already keeps its level.
+	Compression *Compression
 }
 
 // span returns the earliest and the latest time that a record may have.
@@ -39,126 +42,73 @@ func (r Rules) span() (earliest, latest int64) {
 	return r.NowMs - r.MaxBeforeMs, latest
 }
 
-// allows reports whether the timestamps from oldest to newest are within the limits.
-func (r Rules) allows(oldest, newest int64) bool {
-	earliest, latest := r.span()
-	return (oldest >= earliest || oldest == NoTimestamp) && newest <= latest
-}
-
-// CheckRecords checks the records of a batch that Validate has accepted. It returns their highest timestamp, or
-// NoTimestamp. If individual records are rejected, the error is a *RecordsError.
+// CheckRecords decodes every record of a batch that Validate has accepted, so that no consumer stops at the batch or skips
+// offsets. If individual records are rejected, the error is a *RecordsError.
 //
-// If the header has a different max timestamp, the caller must fix it with SetMaxTimestamp. Retention and lookups by
-// time use the header, and some clients leave it unset (sarama before 1.44).
-//
-// CheckRecords runs for every produced batch, so it normally reads only the length and timestamp of each record. It
-// decompresses a batch only if the rules are about keys or record sizes, or if the header's timestamps are implausible
-// or out of range.
-func CheckRecords(b []byte, h Header, rules Rules) (newest int64, err error) {
+// It returns the batch to store: b, or a copy with the codec of the rules. It corrects the max timestamp in that batch.
+// Retention and lookups by time use it, and some clients leave it unset (sarama before 1.44).
+func CheckRecords(b []byte, h Header, rules Rules) (stored []byte, err error) {
 	if h.Size() != int64(len(b)) || len(b) < HeaderBytes {
-		return 0, fmt.Errorf("%w: length says %d bytes, got %d", ErrCorrupt, h.Size(), len(b))
+		return nil, fmt.Errorf("%w: length says %d bytes, got %d", ErrCorrupt, h.Size(), len(b))
 	}
-	if h.Codec() == CodecNone {
-		return h.checkPlain(b[HeaderBytes:], rules)
-	}
-	if !rules.KeysRequired && rules.MaxRecordBytes == 0 && (rules.LogAppendTime || h.timesAreCredible(rules)) {
-		return h.MaxTimestamp, nil
-	}
-	err = withPlain(h.Codec(), b[HeaderBytes:], rules.MaxPlainBytes, func(plain []byte) (err error) {
-		if newest, err = h.checkPlain(plain, rules); err != nil || rules.MaxRecordBytes == 0 {
-			return err
+	if h.Attributes&AttrLogAppendTime != 0 { // Kafka refuses this bit in one kind of topic, and clears it in the other
+		if rules.LogAppendTime {
+			return nil, fmt.Errorf("%w: producers must not set the timestamp type LogAppendTime", ErrInvalidTimestamp)
 		}
-		return checkSizes(plain, rules.MaxRecordBytes)
-	})
-	return newest, err
+		h.Attributes &^= AttrLogAppendTime
+		EditHeader(b, func() { h.append(b[:0]) })
+	}
+	convert := rules.Compression != nil && rules.Compression.Codec != h.Codec()
+	check := func(w *workspace, plain []byte) error {
+		newest, err := h.checkEach(plain, rules)
+		if stored = b; err == nil && convert {
+			stored, err = w.wrap(h, plain, *rules.Compression)
+		}
+		if err == nil && newest != h.MaxTimestamp {
+			SetMaxTimestamp(stored, newest)
+		}
+		return err
+	}
+	if h.Codec() == CodecNone && !convert {
+		err = check(nil, b[HeaderBytes:])
+	} else {
+		err = withPlain(h.Codec(), b[HeaderBytes:], rules.MaxPlainBytes, check)
+	}
+	return stored, err
 }
 
-// checkSizes returns an error if a record is larger than limit. checkPlain must have accepted the records.
-func checkSizes(plain []byte, limit int) error {
-	for i := 0; len(plain) > 0; i++ {
-		size, n := varint(plain)
-		if n <= 0 || size < 0 || size > int64(min(limit, len(plain)-n)) {
-			return fmt.Errorf("%w: record %d decompresses to %d bytes, but max.decompressed.message.bytes is %d", ErrInvalidRecord, i, size, limit)
-		}
-		plain = plain[n+int(size):]
-	}
-	return nil
-}
-
-// checkPlain is CheckRecords for uncompressed records.
-func (h Header) checkPlain(plain []byte, rules Rules) (int64, error) {
-	if !rules.KeysRequired {
-		oldest, newest, err := h.timesOf(plain)
-		if err != nil || rules.allows(oldest, newest) {
-			return newest, err
-		}
-	}
-	return h.checkEach(plain, rules)
-}
-
-// timesAreCredible reports whether the header's timestamps are consistent and within the limits.
-func (h Header) timesAreCredible(rules Rules) bool {
-	return h.MaxTimestamp >= max(h.BaseTimestamp, 0) && rules.allows(h.BaseTimestamp, h.MaxTimestamp)
-}
-
-// minRecordBytes is the smallest record: attributes, two deltas, two lengths and
-// a count, of one byte each.
-const minRecordBytes = 6
-
-// timesOf returns the lowest and highest record timestamp, ignoring NoTimestamp. It skips keys and values.
-func (h Header) timesOf(plain []byte) (oldest, newest int64, err error) {
-	oldest, newest = math.MaxInt64, NoTimestamp
-	for i := range h.RecordCount {
-		size, n := varint(plain)
-		if n <= 0 || size < minRecordBytes || size > int64(len(plain)-n) {
-			return 0, 0, fmt.Errorf("%w: record %d of %d has a length of %d, %d bytes are left", ErrInvalidRecord, i, h.RecordCount, size, len(plain)-max(n, 0))
-		}
-		record := plain[n : n+int(size)]
-		plain = plain[n+int(size):]
-		delta, n := varint(record[1:]) // skip the attributes
-		if n <= 0 {
-			return 0, 0, fmt.Errorf("%w: record %d of %d has no timestamp", ErrInvalidRecord, i, h.RecordCount)
-		}
-		if ms := h.BaseTimestamp + delta; ms != NoTimestamp {
-			oldest, newest = min(oldest, ms), max(newest, ms)
-		}
-	}
-	if len(plain) > 0 {
-		return 0, 0, fmt.Errorf("%w: %d bytes after the last of %d records", ErrInvalidRecord, len(plain), h.RecordCount)
-	}
-	return oldest, newest, nil
-}
-
-// varint is binary.Varint with a fast path for one byte.
-func varint(b []byte) (int64, int) {
-	if len(b) > 0 && b[0] < 0x80 {
-		return int64(b[0]>>1) ^ -int64(b[0]&1), 1
-	}
-	return binary.Varint(b)
-}
-
-// checkEach decodes every record and collects those that break the rules.
-func (h Header) checkEach(plain []byte, rules Rules) (newest int64, err error) {
+// checkEach checks the uncompressed records. It returns their highest timestamp, or NoTimestamp.
+func (h Header) checkEach(plain []byte, rules Rules) (newest int64, _ error) {
 	newest = NoTimestamp
-	next := h.BaseOffset
-	refused := &RecordsError{}
-	err = iteratePlain(h, plain, func(r Record) bool {
-		newest = max(newest, r.TimestampMs)
-		if r.Offset != next {
-			return false
+	earliest, latest := rules.span()
+	s := scanner{rest: plain}
+	var refused RecordsError
+	var r rawRecord
+	for i := range h.RecordCount {
+		if rules.MaxRecordBytes > 0 && h.Codec() != CodecNone {
+			if size, _ := binary.Varint(s.rest); size > int64(rules.MaxRecordBytes) {
+				s.fail("it decompresses to %d bytes, but max.decompressed.message.bytes is %d", size, rules.MaxRecordBytes)
+			}
 		}
-		refused.check(int32(next-h.BaseOffset), r, rules)
-		next++
-		return true
-	})
-	if err != nil {
-		return 0, err
+		if r = s.record(r.headers[:0]); r.offsetDelta != i {
+			s.fail("its offset delta is %d, expected %d", r.offsetDelta, i)
+		}
+		ms := h.BaseTimestamp + r.timestampDelta
+		switch newest = max(newest, ms); {
+		case s.err != nil:
+			return 0, fmt.Errorf("record %d of %d: %w", i, h.RecordCount, s.err)
+		case rules.KeysRequired && r.key == nil:
+			refused.add(i, "the topic is compacted, so each record needs a key")
+		case ms != NoTimestamp && (ms < earliest || ms > latest):
+			refused.add(i, "timestamp %d is not between %d and %d (message.timestamp.before.max.ms, message.timestamp.after.max.ms)", ms, earliest, latest)
+			refused.wrongTime = true
+		}
 	}
-	if n := next - h.BaseOffset; n != int64(h.RecordCount) {
-		return 0, fmt.Errorf("%w: record %d of %d does not carry offset delta %d", ErrInvalidRecord, n, h.RecordCount, n)
+	if len(s.rest) > 0 {
+		return 0, fmt.Errorf("%w: %d bytes after the last of %d records", ErrInvalidRecord, len(s.rest), h.RecordCount)
 	}
 	if refused.Count > 0 {
-		return 0, refused
+		return 0, new(refused)
 	}
 	return newest, nil
 }
@@ -185,22 +135,10 @@ type RefusedRecord struct {
 	Reason string
 }
 
-// check adds the record to e if it breaks the rules.
-func (e *RecordsError) check(index int32, r Record, rules Rules) {
-	reason := ""
-	switch {
-	case rules.KeysRequired && r.Key == nil:
-		reason = "the topic is compacted, so each record needs a key"
-	case !rules.allows(r.TimestampMs, r.TimestampMs):
-		earliest, latest := rules.span()
-		reason = fmt.Sprintf("timestamp %d is not between %d and %d (message.timestamp.before.max.ms, message.timestamp.after.max.ms)", r.TimestampMs, earliest, latest)
-		e.wrongTime = true
-	default:
-		return
-	}
+func (e *RecordsError) add(index int32, format string, args ...any) {
 	e.Count++
 	if len(e.Records) < refusedNamedMax {
-		e.Records = append(e.Records, RefusedRecord{Index: index, Reason: reason})
+		e.Records = append(e.Records, RefusedRecord{Index: index, Reason: fmt.Sprintf(format, args...)})
 	}
 }
 

@@ -38,13 +38,13 @@ func setTimes(b []byte, base, newest int64) []byte {
 // Older versions of sarama leave the header's max timestamp unset.
 func TestTheNewestTimeIsThatOfTheRecords(t *testing.T) {
 	everyCodec(t, func(t *testing.T, o BuildOptions) {
-		for _, said := range []int64{-1, -7, 0, now - 1, math.MinInt64} {
+		for _, said := range []int64{-1, -7, 0, now - 1, now, now + 9, math.MinInt64} {
 			b := setTimes(mustBuild(t, timed(now, now+5, now-3), o), now, said)
 			h, err := Validate(b, Limits{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if newest, err := CheckRecords(b, h, asOf()); err != nil || newest != now+5 {
+			if newest, err := newestOf(CheckRecords(b, h, asOf())); err != nil || newest != now+5 {
 				t.Errorf("the header says %d: newest %d, want %d: %v", said, newest, now+5, err)
 			}
 		}
@@ -53,7 +53,7 @@ func TestTheNewestTimeIsThatOfTheRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if newest, err := CheckRecords(b, h, asOf()); err != nil || newest != NoTimestamp {
+		if newest, err := newestOf(CheckRecords(b, h, asOf())); err != nil || newest != NoTimestamp {
 			t.Errorf("records without a time: newest %d: %v", newest, err)
 		}
 	})
@@ -94,9 +94,9 @@ func TestTimesOutOfRangeAreRefused(t *testing.T) {
 	})
 }
 
-// Uncompressed records are always checked, even if the header's timestamps are valid.
+// Records are always checked, even if the header's timestamps are valid.
 func TestAHeaderThatHidesATimeIsSeenThrough(t *testing.T) {
-	b := setTimes(mustBuild(t, timed(now, now*1000), BuildOptions{}), now, now)
+	b := setTimes(mustBuild(t, timed(now, now*1000), BuildOptions{Codec: CodecLZ4}), now, now)
 	h, err := Validate(b, Limits{})
 	if err != nil {
 		t.Fatal(err)
@@ -137,11 +137,13 @@ func TestRefusedRecordsAreBounded(t *testing.T) {
 	}
 }
 
-// BenchmarkCheckRecords measures the cost of the timestamp check for a produced batch.
+// BenchmarkCheckRecords measures the cost of the check for a produced batch.
 func BenchmarkCheckRecords(b *testing.B) {
 	for name, batch := range map[string][]byte{
 		"16 KiB of 1000":         mustBuild(b, someRecords(16, 1000), BuildOptions{}),
 		"16 KiB of 10":           mustBuild(b, someRecords(500, 10), BuildOptions{}),
+		"16 KiB of 1000, lz4":    mustBuild(b, someRecords(16, 1000), BuildOptions{Codec: CodecLZ4}),
+		"16 KiB of 1000, zstd":   mustBuild(b, someRecords(16, 1000), BuildOptions{Codec: CodecZstd}),
 		"16 KiB of 1000, snappy": mustBuild(b, someRecords(16, 1000), BuildOptions{Codec: CodecSnappy}),
 	} {
 		h, err := Parse(batch)
@@ -157,5 +159,15 @@ func BenchmarkCheckRecords(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestAProducerCannotSetTheAppendTime(t *testing.T) {
+	b := mustBuild(t, timed(now), BuildOptions{Attributes: AttrLogAppendTime})
+	if _, err := CheckRecords(b, decode(b), Rules{LogAppendTime: true}); !errors.Is(err, ErrInvalidTimestamp) {
+		t.Errorf("in a topic with LogAppendTime: %v", err)
+	}
+	if _, err := newestOf(accept(b, nil)); err != nil || decode(b).Attributes != 0 {
+		t.Errorf("in a topic with CreateTime: attributes %d, %v", decode(b).Attributes, err)
 	}
 }

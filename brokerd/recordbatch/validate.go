@@ -40,8 +40,6 @@ func (h Header) checkFields(noSequenceAllowed bool) error {
 		return fmt.Errorf("%w: %d", ErrUnsupportedCodec, h.Codec())
 	case h.IsControl():
 		return fmt.Errorf("%w: control batch from a client", ErrInvalidRecord)
-	case h.Attributes&AttrLogAppendTime != 0:
-		return fmt.Errorf("%w: producers must not set the timestamp type LogAppendTime", ErrInvalidTimestamp)
 	case h.RecordCount <= 0:
 		return fmt.Errorf("%w: record count %d must be positive", ErrInvalidRecord, h.RecordCount)
 	case int64(h.LastOffsetDelta) != int64(h.RecordCount)-1:

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
-// Append appends one record batch to a partition that this broker leads. It writes the offset and the leader epoch into
+// Append appends one record batch to a partition that this broker leads. It may write the offset and the leader epoch into
 // records, so the caller must not use the slice concurrently. It returns errors of this package, partlog and
 // recordbatch.
 //
@@ -36,7 +36,7 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 	}
 	m.counters.appended(size, err)
 	if a.lostMarker {
-		m.reportLostMarker(p, records)
+		m.reportLostMarker(p, records, a.BaseOffset)
 	}
 	return a, err
 }
@@ -67,11 +67,17 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	if err != nil {
 		return Appended{}, err
 	}
-	h, err := p.validate(records, ac)
+	h, stored, err := p.validate(records, ac)
 	if err != nil {
-		return Appended{}, err
+		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), err)
 	}
-	return p.write(records, h.IsTransactional(), o)
+	if grown := int64(len(stored) - len(records)); grown > 0 { // the request budget does not cover these bytes (I20)
+		defer p.grownBytes.Add(-grown)
+		if others := p.grownBytes.Add(grown) - grown; others > int64(cmp.Or(p.plainBytesMax, plainBytesMax)/4) {
+			return Appended{}, fmt.Errorf("append to %s: %w", p.name(), ErrConversionBacklog)
+		}
+	}
+	return p.write(stored, h.IsTransactional(), o)
 }
 
 // appendContext is the partition state that validation needs. It is copied so that validation can run without mu.
@@ -110,29 +116,28 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 	return nil
 }
 
-// validate checks the batch, as Kafka's LogValidator does. It also corrects the maximum timestamp in the header,
-// because retention depends on it and some clients leave it unset.
-func (p *Partition) validate(records []byte, ac appendContext) (recordbatch.Header, error) {
+// validate checks the batch, as Kafka's LogValidator does, and returns the batch to store. max.message.bytes applies
+// both before and after a conversion to the topic's codec.
+func (p *Partition) validate(records []byte, ac appendContext) (recordbatch.Header, []byte, error) {
 	s := ac.settings
 	h, err := recordbatch.Validate(records, recordbatch.Limits{
 		MaxBytes:        max(1, int(s.MaxMessageBytes)), // 0 would mean no limit
 		FromCoordinator: ac.origin == partlog.OriginCoordinator,
 	})
 	if err != nil {
-		return h, fmt.Errorf("append to %s: %w", p.name(), err)
+		return h, nil, err
 	}
-	newest, err := recordbatch.CheckRecords(records, h, recordbatch.Rules{
+	stored, err := recordbatch.CheckRecords(records, h, recordbatch.Rules{
 		KeysRequired: s.Compact, LogAppendTime: s.LogAppendTime,
 		NowMs: ac.now.UnixMilli(), MaxAfterMs: boundMs(s.TimestampAfterMax), MaxBeforeMs: boundMs(s.TimestampBeforeMax),
 		MaxPlainBytes: cmp.Or(p.plainBytesMax, plainBytesMax), MaxRecordBytes: s.MaxDecompressedBytes,
+		Compression: recordbatch.CompressionOf(s.Compression, s.CompressionLevel),
 	})
-	if err != nil {
-		return h, fmt.Errorf("append to %s: %w", p.name(), err)
+	if err == nil && len(stored) > int(s.MaxMessageBytes) {
+		err = fmt.Errorf("%w: %d bytes with the topic's compression.type=%s, but max.message.bytes is %d",
+			recordbatch.ErrTooLarge, len(stored), s.Compression, s.MaxMessageBytes)
 	}
-	if newest != h.MaxTimestamp && !s.LogAppendTime {
-		recordbatch.SetMaxTimestamp(records, newest)
-	}
-	return h, nil
+	return h, stored, err
 }
 
 // boundMs converts a limit to milliseconds. A negative limit means unlimited.

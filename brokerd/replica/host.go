@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// host is what a Partition needs from its broker. The partitions of a directory share one, which never changes.
+// host is what a Partition needs from its broker. The partitions of a directory share one. Only grownBytes changes.
 type host struct {
 	// newView supplies the time and the metadata for the leader's decisions.
 	newView func(topicconfig.Settings) view
@@ -31,6 +32,8 @@ type host struct {
 	// plainBytesMax is Config.PlainBytesMax.
 	plainBytesMax int
 	tails         tailStore
+	// grownBytes is what compression.type has added to the record batches that wait for their write.
+	grownBytes atomic.Int64
 	// transacting is Manager.transacting. It is nil under a PartitionDriver.
 	transacting *sync.Map
 	// logger and repairs are nil under a PartitionDriver.

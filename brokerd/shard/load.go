@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"time"
@@ -116,6 +117,9 @@ func (l *Loader) loadBatch(b []byte) error {
 		}
 	case !h.IsControl():
 		err = recordbatch.Iterate(b, loadBytesMax, func(r recordbatch.Record) bool {
+			if h.Codec() != recordbatch.CodecNone { // the buffer is reused, and the machine may keep parts of the record
+				r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+			}
 			l.loadRecord(machine.Stored{Record: machine.Record{Key: r.Key, Value: r.Value}, Offset: r.Offset, Transaction: txn})
 			return true
 		})
