@@ -236,7 +236,7 @@ compare_brokers() {
 	fi
 	local out=${OUT:-bin/bench/$1-$(date +%Y%m%d-%H%M%S).jsonl}
 	echo "the results go to $out; OUT=$out continues this run"
-	bin/bench/load -suite "$1" -skiff bin/bench/skiff -before "${BEFORE:-}" -systems "$systems" -kafka "$jars" -loads "${LOADS:-}" \
+	test/bench/cubic.sh bin/bench/load -suite "$1" -skiff bin/bench/skiff -before "${BEFORE:-}" -systems "$systems" -kafka "$jars" -loads "${LOADS:-}" \
 		-out "$out" -page="${PAGE:-0}" ${ROUNDS:+-rounds "$ROUNDS"} ${TURN:+-turn "$TURN"} ${WARM:+-warm "$WARM"} "${args[@]:1}"
 }
 

@@ -63,7 +63,7 @@ func TestGrowth(t *testing.T) {
 			})
 		}
 	}
-	fmt.Fprintf(os.Stdout, "\n%s\n%s\n", r.table(), r.targets())
+	fmt.Fprintf(os.Stdout, "\n%s\n", r.table())
 	if *page != "" && !t.Failed() {
 		if err := r.writeInto(*page); err != nil {
 			t.Fatal(err)

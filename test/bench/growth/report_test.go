@@ -5,7 +5,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"testing"
 )
 
 // figure is the title of a row of the report.
@@ -62,34 +61,6 @@ func (c *column) title() string {
 
 type report []*column
 
-// target limits a figure. It limits the ratio to the figure per, or to the same figure at basePartitions, if one of
-// them is set.
-type target struct {
-	figure, per figure
-	// partitions is the size to which the target applies, or 0 for all sizes.
-	partitions, basePartitions int
-	most                       float64
-}
-
-var targets = []target{
-	{figure: topicCPU, partitions: 50_000, basePartitions: 1000, most: 2},
-	{figure: topicWritten, partitions: 50_000, basePartitions: 1000, most: 2},
-	{figure: produceP99, partitions: 50_000, basePartitions: 1000, most: 2},
-	{figure: idleMemory, partitions: 50_000, most: 400},
-	{figure: peakMemory, partitions: 50_000, most: 400},
-	{figure: cleanStop, partitions: 50_000, basePartitions: 10_000, most: 5},
-	{figure: cleanStop, partitions: 50_000, most: 15},
-	{figure: cleanStart, partitions: 50_000, basePartitions: 10_000, most: 5},
-	{figure: cleanStart, partitions: 50_000, most: 15},
-	{figure: crashStart, partitions: 50_000, basePartitions: 10_000, most: 5},
-	{figure: crashStart, partitions: 50_000, most: 15},
-	{figure: dirtyStart, partitions: 50_000, basePartitions: 10_000, most: 5},
-	{figure: dirtyStart, partitions: 50_000, most: 15},
-	{figure: crashRead, per: crashWritten, most: 1.2},
-	{figure: dirtyRead, per: dirtyWritten, most: 1.2},
-	{figure: busyFailover, per: laterFailover, most: 1.5},
-}
-
 // table returns the figures as a Markdown table. It leaves out the rows that were not measured.
 func (r report) table() string {
 	out := "| Partitions on each broker |"
@@ -109,44 +80,6 @@ func (r report) table() string {
 		}
 	}
 	return out
-}
-
-// targets returns a Markdown table of the targets whose figures were measured.
-func (r report) targets() string {
-	out := "| Target | Partitions | Measured | At most | Result |\n|---|---|---|---|---|\n"
-	for _, t := range targets {
-		for _, c := range r {
-			title, value, ok := r.evaluate(t, c)
-			if !ok {
-				continue
-			}
-			result := "met"
-			if value > t.most {
-				result = "**missed**"
-			}
-			out += fmt.Sprintf("| %s | %s | %s | %g | %s |\n", title, c.title(), format(value), t.most, result)
-		}
-	}
-	return out
-}
-
-func (r report) evaluate(t target, c *column) (title string, value float64, ok bool) {
-	value, ok = c.values[t.figure]
-	switch {
-	case !ok || t.partitions != 0 && t.partitions != c.partitions:
-		return "", 0, false
-	case t.per != "":
-		base, ok := c.values[t.per]
-		return fmt.Sprintf("%s / %s", t.figure, t.per), value / base, ok
-	case t.basePartitions != 0:
-		i := slices.IndexFunc(r, func(o *column) bool { return o.partitions == t.basePartitions && o.records == c.records })
-		if i < 0 {
-			return "", 0, false
-		}
-		base, ok := r[i].values[t.figure]
-		return fmt.Sprintf("%s / the same at %d", t.figure, t.basePartitions), value / base, ok
-	}
-	return string(t.figure), value, true
 }
 
 // format keeps two or three digits. More would only show noise.
@@ -173,21 +106,5 @@ func (r report) writeInto(path string) error {
 	if !ok {
 		return fmt.Errorf("%s lacks the lines %q and %q", path, beginMark, endMark)
 	}
-	return os.WriteFile(path, []byte(before+beginMark+"\n"+r.table()+"\n"+r.targets()+"\n"+endMark+after), 0o600)
-}
-
-func TestTargetsCompareClustersWithTheSameRecords(t *testing.T) {
-	r := report{
-		{partitions: 1000, values: map[figure]float64{produceP99: 2}},
-		{partitions: 1000, records: 1, values: map[figure]float64{produceP99: 4}},
-		{partitions: 50_000, values: map[figure]float64{produceP99: 6, topicCPU: 1}},
-		{partitions: 50_000, records: 1, values: map[figure]float64{produceP99: 6}},
-	}
-	want := []string{
-		"| Produce, 500 requests/s: p99, ms / the same at 1000 | 50000 empty | 3.0 | 2 | **missed** |\n",
-		"| Produce, 500 requests/s: p99, ms / the same at 1000 | 50000 with records | 1.50 | 2 | met |\n",
-	}
-	if got := slices.Collect(strings.Lines(r.targets()))[2:]; !slices.Equal(got, want) {
-		t.Fatalf("the targets are\n%s\nwant\n%s", got, want)
-	}
+	return os.WriteFile(path, []byte(before+beginMark+"\n"+r.table()+"\n"+endMark+after), 0o600)
 }

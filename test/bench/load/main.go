@@ -63,7 +63,7 @@ func run(args []string) error {
 		return err
 	}
 	o.loads = slices.DeleteFunc(o.loads, func(l load) bool {
-		done := slices.ContainsFunc(all, func(r result) bool { return r.Load == l.name })
+		done := all.first(l.name) != nil
 		if done {
 			fmt.Fprintf(os.Stderr, "%s: skipped, because %s has its results\n", l.name, o.out)
 		}
@@ -121,9 +121,6 @@ func (o *options) selectSystems(list string) error {
 		if name != kafka || o.kafka != "" {
 			o.systems = append(o.systems, name)
 		}
-	}
-	if slices.Contains(o.systems, skiff) {
-		o.systems = append(o.systems, smallBuffer)
 	}
 	if o.before != "" {
 		o.systems = append(o.systems, before)

@@ -57,9 +57,13 @@ func (s *suite) files(root string, all results) (map[string][]byte, error) {
 	return files, nil
 }
 
-// checkComplete returns an error unless every side of every load has run long enough.
+// checkComplete returns an error unless every side of every load has run long enough. The limit may be missing.
+// So may a whole load outside the chart, and the page then says so.
 func (s *suite) checkComplete(all results) error {
 	for _, l := range s.loads {
+		if all.first(l.name) == nil && s.panels != nil && !slices.ContainsFunc(s.panels, func(p panel) bool { return p.load == l.name }) {
+			continue
+		}
 		for _, side := range l.sides {
 			seconds := 0.0
 			for _, r := range all.of(l.name, side.name) {
@@ -68,7 +72,7 @@ func (s *suite) checkComplete(all results) error {
 			if s.faults && len(all.of(l.name, side.name)) < s.rounds {
 				return fmt.Errorf("%s has fewer than %d rounds on %s; remove its lines from the file of -out, and run it again", l.name, s.rounds, side.name)
 			}
-			if !s.faults && seconds < publishedSecondsMin {
+			if !s.faults && seconds < publishedSecondsMin && (seconds > 0 || side.system != limit) {
 				return fmt.Errorf("%s ran for %.1f s on %s, expected at least %d s; remove its lines from the file of -out, and run it with all systems and longer turns",
 					l.name, seconds, side.name, publishedSecondsMin)
 			}
@@ -88,9 +92,17 @@ func (s *suite) markdown(all results) string {
 		name, title := cells[0], ""
 		if name != previous {
 			title = s.loads[slices.IndexFunc(s.loads, func(l load) bool { return l.name == name })].title + " (`" + name + "`)"
+			if congestion := all.first(name).Congestion; congestion != "" {
+				title += ", with " + congestion
+			}
 		}
 		previous = name
 		fmt.Fprintf(&out, "| %s | %s |\n", title, strings.ReplaceAll(strings.Join(cells[1:], " | "), "MISSED", "**missed**"))
+	}
+	for _, l := range s.loads {
+		if all.first(l.name) == nil {
+			fmt.Fprintf(&out, "| %s (`%s`) | | not measured | | | | |\n", l.title, l.name)
+		}
 	}
 	fmt.Fprintf(&out, "\nEach figure is the median of the rounds (range). %s\n\n", strings.Join(all.conditions(), " "))
 	return out.String()

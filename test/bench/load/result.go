@@ -25,6 +25,8 @@ type totals struct {
 // machine describes the conditions of a run. Every result has a copy, so that the results of several runs can be merged.
 type machine struct {
 	Cores int `json:"cores"`
+	// Congestion is the congestion control that test/bench/cubic.sh has set. It is empty for the default of the machine.
+	Congestion string `json:"congestion,omitempty"`
 	// SyncMs is the median time of a small synced append. DiskMBPerSecond is the rate at which each broker's disk takes
 	// synced data while all three write. Only a suite with its own disks measures them.
 	SyncMs          float64 `json:"sync_ms,omitempty"`
@@ -133,6 +135,14 @@ type results []result
 // of returns the turns of one side of a load.
 func (all results) of(load, side string) results {
 	return slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.Load != load || r.Side != side })
+}
+
+// first returns the first turn of a load, or nil.
+func (all results) first(load string) *result {
+	if i := slices.IndexFunc(all, func(r result) bool { return r.Load == load }); i >= 0 {
+		return &all[i]
+	}
+	return nil
 }
 
 // readResults returns no results if the file does not exist.

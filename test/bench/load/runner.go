@@ -79,6 +79,7 @@ func (r *runner) start(ctx context.Context) (err error) {
 	if r.machine, err = r.disks.probe(); err != nil {
 		return err
 	}
+	r.machine.Congestion = os.Getenv("BENCH_CONGESTION")
 	for _, l := range r.loads {
 		for _, s := range l.sides {
 			if r.running[s.system] != nil {
@@ -105,7 +106,7 @@ func (r *runner) warmKafka(ctx context.Context) error {
 	if len(loads) == 0 || r.suite.faults {
 		return nil
 	}
-	span := max(r.turn/2, warmRoundTurns*r.turn/time.Duration(len(loads)))
+	span := max(r.turn/2, min(warmRoundTurns*r.turn, r.warmMax)/time.Duration(len(loads)))
 	var previous results
 	for began := time.Now(); !r.machine.WarmAgreed && time.Since(began) < r.warmMax; {
 		fmt.Fprintf(r.log, "warming up Kafka: %.0f s of %.0f s\n", time.Since(began).Seconds(), r.warmMax.Seconds())

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/internal/wire"
 	"github.com/skiffmq/skiff/test/bench/bare"
 )
@@ -38,7 +39,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// value is the value of every record.
+// value is the value of every uncompressed record.
 var value = func() []byte {
 	b := make([]byte, recordBytes)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(b) // it never fails
@@ -60,6 +61,20 @@ func newBatch(batchBytes int, producerID int64) (batch []byte, records int32) {
 	}
 	b.Length = int32(batchHeaderBytes - lengthAt - 4 + len(b.Records))
 	return b.AppendTo(nil), records
+}
+
+// newCompressedBatch is newBatch for values of JSON. Its lz4 blocks have 64 KiB, as Java's.
+func newCompressedBatch(codec recordbatch.Codec, count int32, producerID int64) ([]byte, error) {
+	random, records := rand.New(rand.NewPCG(1, 1)), make([]recordbatch.Record, count)
+	for i := range records {
+		var text []byte
+		for len(text) < recordBytes {
+			text = fmt.Appendf(text, `{"order":"%08x","customer":%d,"state":%q,"currency":"EUR","cents":%d},`,
+				random.Uint32(), random.IntN(10_000), []string{"new", "paid", "shipped"}[random.IntN(3)], random.IntN(100_000))
+		}
+		records[i] = recordbatch.Record{TimestampMs: time.Now().UnixMilli(), Value: text[:recordBytes]}
+	}
+	return recordbatch.Build(records, recordbatch.BuildOptions{Codec: codec, LeaderEpoch: -1, Producer: &recordbatch.Producer{ID: producerID}})
 }
 
 // seal sets the sequence number and the checksum of a batch.
@@ -131,6 +146,11 @@ func (t *topic) producer(ctx context.Context, s share, batchBytes int) (stream, 
 		return nil, err
 	}
 	batch, records := newBatch(batchBytes, id.ProducerID)
+	if t.load.codec != recordbatch.CodecNone {
+		if batch, err = newCompressedBatch(t.load.codec, records, id.ProducerID); err != nil {
+			return nil, err
+		}
+	}
 	req := &kmsg.ProduceRequest{
 		Version: produceVersion, Acks: -1, TimeoutMillis: int32(patience.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{{TopicID: t.id}},
 	}

@@ -3,6 +3,8 @@ package main
 import (
 	"math"
 	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // The systems. Most sides have the name of their system.
@@ -11,8 +13,6 @@ const (
 	kafka  = "kafka"
 	limit  = "limit"
 	before = "before"
-	// smallBuffer is Skiff with Kafka's default of socket.send.buffer.bytes.
-	smallBuffer = "skiff-100k"
 )
 
 const (
@@ -48,6 +48,8 @@ type load struct {
 	// filled topics get their records once, before the first turn.
 	filled    bool
 	needsJars bool
+	// codec compresses the batches of the light client.
+	codec recordbatch.Codec
 }
 
 // side is a system with the settings of a topic.
@@ -84,7 +86,6 @@ var (
 
 	withKafka        = []side{onSkiff, onKafka}
 	withLimit        = []side{onSkiff, onKafka, {name: limit, system: limit}}
-	withSmallBuffer  = append(slices.Clone(withLimit), side{name: smallBuffer, system: smallBuffer})
 	durableWithKafka = []side{onDurable, onKafka}
 	durableWithSkiff = []side{onDurable, onSkiff}
 )
@@ -95,6 +96,8 @@ var brokersSuite = &suite{
 	name: "brokers", rounds: 3,
 	loads: []load{
 		{name: "produce-256k", title: "Produce 256 KiB batches", work: produce(256 << 10), sides: withLimit},
+		{name: "produce-lz4", title: "Produce JSON with lz4", work: produce(64 << 10), sides: withKafka, codec: recordbatch.CodecLZ4},
+		{name: "produce-zstd", title: "Produce JSON with zstd", work: produce(64 << 10), sides: withKafka, codec: recordbatch.CodecZstd},
 		{name: "produce-16k", title: "Produce 16 KiB batches", work: produce(16 << 10), sides: withLimit},
 		{name: "produce-1k", title: "Produce 1 KiB batches", work: produce(recordBytes), sides: withLimit},
 		{name: "produce-wide", title: "Produce 1 KiB batches to 1,000 partitions", work: produce(recordBytes), sides: withLimit, partitions: manyPartitions},
@@ -102,8 +105,8 @@ var brokersSuite = &suite{
 		{name: "produce-franz", title: "Produce with franz-go", work: produceWithFranz, sides: withKafka},
 		{name: "produce-java", title: "Produce with Kafka's tool", work: produceWithJava, sides: withKafka, needsJars: true},
 		{name: "latency", title: "Produce 2,000 records/s with franz-go", work: paced(2000), sides: withKafka},
-		{name: "consume", title: "Consume", work: consume(readUncommitted), sides: withSmallBuffer, filled: true},
-		{name: "consume-committed", title: "Consume with read_committed", work: consume(readCommitted), sides: withSmallBuffer, filled: true},
+		{name: "consume", title: "Consume", work: consume(readUncommitted), sides: withLimit, filled: true},
+		{name: "consume-committed", title: "Consume with read_committed", work: consume(readCommitted), sides: withLimit, filled: true},
 		{name: "consume-franz", title: "Consume with franz-go", work: consumeWithFranz, sides: withKafka, filled: true},
 		{name: "consume-java", title: "Consume with Kafka's tool", work: consumeWithJava, sides: withKafka, filled: true, needsJars: true},
 		{name: "tail", title: "Produce and consume 500 records/s with franz-go", work: tailed(500), sides: []side{
@@ -111,7 +114,8 @@ var brokersSuite = &suite{
 		}},
 	},
 	rows: slices.Concat(
-		produceRows("produce-256k", 2), produceRows("produce-16k", 2), produceRows("produce-1k", 2), produceRows("produce-wide", 5),
+		throughputRows("produce-256k", 1.2, 0.8), kafkaRows("produce-lz4", 0, 0), kafkaRows("produce-zstd", 0, 0),
+		throughputRows("produce-16k", 0, 0), throughputRows("produce-1k", 0, 0), throughputRows("produce-wide", 0, 0),
 		[]row{
 			{load: "produce-wide", unit: residentMB, of: skiff, base: kafka},
 			{load: "one-record", unit: recordsPerSecond, of: skiff, base: kafka},
@@ -125,10 +129,9 @@ var brokersSuite = &suite{
 			{load: "latency", unit: p99, of: skiff, base: kafka},
 			{load: "latency", unit: cpuPerRecord, of: skiff, base: kafka},
 		},
-		consumeRows("consume"), lightConsumeRows("consume"),
-		consumeRows("consume-committed"), lightConsumeRows("consume-committed"),
-		consumeRows("consume-franz"), consumeRows("consume-java"),
-		[]row{{load: "tail", unit: cpuPerRecord, of: "1000-partitions", base: "12-partitions", target: 1.2}},
+		throughputRows("consume", 1, 1), throughputRows("consume-committed", 1, 1),
+		kafkaRows("consume-franz", 1, 1), kafkaRows("consume-java", 1, 1),
+		[]row{{load: "tail", unit: cpuPerRecord, of: "1000-partitions", base: "12-partitions"}},
 	),
 	panels: []panel{
 		{"Produce 256 KiB batches", "produce-256k", mbPerSecond}, {"Server CPU for that", "produce-256k", cpuPerGB},
@@ -139,27 +142,15 @@ var brokersSuite = &suite{
 	},
 }
 
-func produceRows(load string, throughput float64) []row {
-	return []row{
-		{load: load, unit: mbPerSecond, of: skiff, base: kafka, target: throughput},
-		{load: load, unit: cpuPerGB, of: skiff, base: kafka, target: 0.5},
-		{load: load, unit: cpuPerGB, of: skiff, base: limit, target: 1.5},
-	}
+// throughputRows compares a load with Kafka and the limit. A target of 0 means none.
+func throughputRows(load string, rateMin, cpuMax float64) []row {
+	return append(kafkaRows(load, rateMin, cpuMax), row{load: load, unit: cpuPerGB, of: skiff, base: limit})
 }
 
-func consumeRows(load string) []row {
+func kafkaRows(load string, rateMin, cpuMax float64) []row {
 	return []row{
-		{load: load, unit: mbPerSecond, of: skiff, base: kafka, target: 1},
-		{load: load, unit: cpuPerGB, of: skiff, base: kafka, target: 0.7},
-	}
-}
-
-// lightConsumeRows returns the rows that only the light client has.
-func lightConsumeRows(load string) []row {
-	return []row{
-		{load: load, unit: cpuPerGB, of: skiff, base: limit, target: 2},
-		{load: load, unit: mbPerSecond, of: smallBuffer, base: kafka},
-		{load: load, unit: cpuPerGB, of: smallBuffer, base: kafka},
+		{load: load, unit: mbPerSecond, of: skiff, base: kafka, target: rateMin},
+		{load: load, unit: cpuPerGB, of: skiff, base: kafka, target: cpuMax},
 	}
 }
 

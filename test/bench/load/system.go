@@ -144,9 +144,6 @@ func (s *system) startSkiff(ctx context.Context, binary string) error {
 	for _, setting := range commonSettings {
 		args = append(args, "--set", setting)
 	}
-	if s.name == smallBuffer {
-		args = append(args, "--set", "socket.send.buffer.bytes=102400")
-	}
 	if err := s.spawn(exec.Command(binary, args...)); err != nil {
 		return err
 	}

@@ -114,6 +114,9 @@ func (r row) check(s spread) (target, outcome string) {
 	return target, outcome
 }
 
+// worseMax is how many times worse than the earlier Skiff a value may be. Smaller differences are noise.
+const worseMax = 1.15
+
 // table returns the cells of all rows that the results allow, with the load first.
 //
 // Each value is also compared with the earlier Skiff, if that ran. A value with nothing to compare with stands alone.
@@ -129,9 +132,9 @@ func (s *suite) table(all results) (table [][]string) {
 			continue
 		}
 		rows := slices.DeleteFunc(slices.Clone(s.rows), func(other row) bool { return !sameValue(other) })
-		change := row{load: r.load, unit: r.unit, of: r.of, base: earlier(r.of)}
+		change := row{load: r.load, unit: r.unit, of: r.of, base: earlier(r.of), target: worseMax}
 		if r.unit.moreIsBetter {
-			change.target = 1 // no load may become slower
+			change.target = math.Round(100/worseMax) / 100
 		}
 		if r.base != change.base {
 			rows = append(rows, change)

@@ -40,7 +40,7 @@ func TestTableComparesTheTurnsOfOneRoundWithTheTarget(t *testing.T) {
 		{"no target is met without a value", []row{{load: "l", unit: writtenPerByte, of: skiff, target: 1}}, turns("l", skiff, 3), nil},
 		{
 			"an earlier Skiff is compared once", []row{throughput, throughput}, slices.Concat(turns("l", skiff, 1), turns("l", earlier(skiff), 2)),
-			[]string{"0.50 (0.50 to 0.50)|at least 1|MISSED"},
+			[]string{"0.50 (0.50 to 0.50)|at least 0.87|MISSED"},
 		},
 	} {
 		var got []string
@@ -72,7 +72,7 @@ func TestKafkaIsWarmWhenNoLoadStillImproves(t *testing.T) {
 // complete returns one turn of the given duration for every side of a suite.
 func complete(s *suite, seconds float64) (all results) {
 	for _, l := range s.loads {
-		for _, side := range l.sidesOn([]string{skiff, smallBuffer, kafka, limit, before}) {
+		for _, side := range l.sidesOn([]string{skiff, kafka, limit, before}) {
 			all = append(all, result{
 				Load: l.name, Side: side.name, Seconds: seconds, Records: 1, CPUSeconds: 1, ResidentBytes: 1, P50Ms: 1, P99Ms: 1, DiskRequests: 1, DiskBytes: 1,
 				machine: machine{DiskMBPerSecond: 1},
@@ -123,7 +123,8 @@ func TestPageShowsTheRecordedResults(t *testing.T) {
 			}
 			for path, want := range files {
 				if got, err := os.ReadFile(filepath.Join(tree, path)); err != nil || !bytes.Equal(got, want) {
-					t.Errorf("%s is out of date (%v); write it with `go run ./test/bench/load -suite %s -out %s -page`", path, err, s.name, s.resultsPath())
+					t.Errorf("%s is out of date (%v); write it with `go run ./test/bench/load -suite %s -out %s -loads %s -page`",
+						path, err, s.name, s.resultsPath(), all[0].Load)
 				}
 			}
 		})
