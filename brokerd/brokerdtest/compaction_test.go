@@ -132,6 +132,28 @@ func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
 	})
 }
 
+func TestMaxCompactionLagHoldsOnAnIdlePartition(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 2, nil)
+		c.CreateTopic("t", 1, 2, map[string]*string{"cleanup.policy": new("compact"), "max.compaction.lag.ms": new("10000")})
+		w := &compacted{t: t, c: c, client: c.Client(), last: map[string]string{}}
+		for range 2 {
+			w.write(2)
+			w.write(0, "key 0")
+			time.Sleep(30 * time.Second)
+			leader := c.Leader("t", 0)
+			before := w.check("idle")
+			c.Crash(leader)
+			c.Start(leader)
+			c.AwaitISR("t", 0, 1, 2)
+			if after := w.check("after a crash"); before != 5 || after != 5 {
+				t.Errorf("%d records are left, and %d after a crash of the leader; want 4 values and a tombstone", before, after)
+			}
+		}
+	})
+}
+
 // One group commits repeatedly and another is deleted. After compaction, the next coordinator must load the last commit
 // of the first group and nothing of the second.
 func TestCommittedOffsetsSurviveTheirCompaction(t *testing.T) {

@@ -68,6 +68,7 @@ func (r *segmentWriter) compactMarker(h recordbatch.Header, batch []byte) error 
 	remains, horizon, now := r.remains[h.ProducerID], deleteHorizon(h), r.l.opts.Now()
 	delete(r.remains, h.ProducerID)
 	_, newest := slices.BinarySearch(r.remembered, h.LastOffset())
+	newest = newest || r.isLast(h)
 	switch {
 	case remains == recordsKept:
 	case horizon == noTimestamp:

@@ -37,8 +37,10 @@ type segment struct {
 
 	// builder extends the index on append. Log.writer guards it.
 	builder indexBuilder
-	// openedMs is the broker's time at the first append, or when the segment was opened. Log.writer guards it.
+	// openedMs is the broker's time at the first append, or when the segment was opened. In that case reopened is set
+	// until restoreAge has corrected it. Log.writer guards both.
 	openedMs int64
+	reopened bool
 	// synced is the size at the last fsync. Log.disk guards it.
 	synced int64
 	// savedBytes is the size of the prefix that the index files describe, or 0 if that is unknown; see resume.go.
@@ -60,7 +62,7 @@ type indexFiles struct {
 // newSegment returns the segment at base without opening it. If create is true, the segment is empty and has no file
 // until segment.create.
 func newSegment(l *Log, base int64, create bool) *segment {
-	s := &segment{opts: &l.opts, dir: l.dir, base: base, fresh: create}
+	s := &segment{opts: &l.opts, dir: l.dir, base: base, fresh: create, reopened: !create}
 	s.log = newHandle(l.opts.FS, l.opts.Files, segmentFile(l.dir, base, logSuffix), create)
 	s.openedMs = l.opts.Now().UnixMilli()
 	if create {
@@ -101,8 +103,7 @@ func (s *segment) addToIndex(h recordbatch.Header, position int64) {
 // and the 32-bit relative offsets of the index, as in Kafka's LogSegment.shouldRoll. An empty segment accepts any
 // batch.
 //
-// The age is measured on the broker's clock, so a producer with old timestamps cannot force a roll for each batch. It
-// is not stored, and starts again when the log is reopened.
+// The age is measured on the broker's clock, so a producer with old timestamps cannot force a roll for each batch.
 func (s *segment) full(h recordbatch.Header, pending, nowMs int64) bool {
 	size := s.size.Load() + pending
 	switch {

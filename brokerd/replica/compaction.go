@@ -133,7 +133,7 @@ func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) 
 		if !ok || skipped[p] {
 			continue
 		}
-		d, err := p.log.Dirtiness(policy)
+		d, err := p.dirtiness(s, policy)
 		if err != nil {
 			skipped[p] = true
 			m.logIfError("log compaction failed", p.cleanFailed(err))
@@ -145,6 +145,17 @@ func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) 
 		}
 	}
 	return best, bestPolicy
+}
+
+// dirtiness measures the log. It first seals an active segment that has reached max.compaction.lag.ms, because the
+// partition may get no further append.
+func (p *Partition) dirtiness(s *topicconfig.Settings, policy partlog.CleanPolicy) (partlog.Dirtiness, error) {
+	if s.CompactionLagMax >= 0 {
+		if err := p.log.RollIfOlder(s.CompactionLagMax); err != nil {
+			return partlog.Dirtiness{}, err
+		}
+	}
+	return p.log.Dirtiness(policy)
 }
 
 // cleanPolicy returns the rules for compacting the log now, or false if it must not be compacted. Compaction stops at
