@@ -249,7 +249,7 @@ func (b *Broker) assemble() (err error) {
 		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, ClusterID: b.client.ClusterID,
 		Transactions: b.transactions, Verifier: b.verifier, Markers: markerWriter, TransactionsTopic: b.cfg.TransactionsTopic,
 		AutoCreateTopics: b.cfg.AutoCreateTopics, AutoCreated: b.cfg.AutoCreated, Static: b.cfg.Topics, Limits: b.cfg.Limits, Series: b.cfg.Series,
-		Rack: b.cfg.Rack, FollowerReads: b.cfg.FollowerReads,
+		Rack: b.cfg.Rack, FollowerReads: b.cfg.FollowerReads, Process: b.cfg.Process,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})
 	if err != nil {

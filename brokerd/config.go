@@ -91,6 +91,8 @@ type Config struct {
 	ProducerExpiration time.Duration
 	// Topics holds this broker's defaults for topic configs.
 	Topics topicconfig.Static
+	// Process has the other configs of the process, for clients that describe or alter them.
+	Process kafka.Process
 	// Access configures the authorization of Kafka requests.
 	Access access.Settings
 	// AutoCreateTopics lets clients create topics by asking for their metadata.

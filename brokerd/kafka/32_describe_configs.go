@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,7 +19,7 @@ import (
 // source and, on request, the values that it overrides (synonyms). A null key list selects:
 //
 //   - for a topic, all of Kafka's topic configs; the documentation marks those that have no effect in Skiff;
-//   - for this broker, its dynamic configs; other brokers must be queried directly;
+//   - for this broker, every config that it applies; other brokers must be queried directly;
 //   - for the cluster default (an empty broker name), the configs that are set;
 //   - for a group, the configs of KIP-848; the group need not exist;
 //   - for loggers and client metrics, nothing.
@@ -32,12 +33,12 @@ var describeConfigsAPI = api{
 
 func (s *Server) describeConfigs(ctx context.Context, c *call, req *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	if err := c.chargeItems(ctx, describedConfigs(img, c, req)); err != nil {
+	if err := c.chargeItems(ctx, s.describedConfigs(img, c, req)); err != nil {
 		return nil, err
 	}
 	resp := newResponse[*kmsg.DescribeConfigsResponse](req)
 	d := &configDescriber{
-		img: img, static: s.config.Static, self: s.config.NodeID,
+		img: img, static: s.config.Static, self: s.config.NodeID, process: s.config.Process, connectionsMax: s.limits.ConnectionsMax,
 		documented: req.IncludeDocumentation && req.Version >= 3, synonyms: req.IncludeSynonyms && req.Version >= 1,
 	}
 	resp.Resources = make([]kmsg.DescribeConfigsResponseResource, 0, len(req.Resources))
@@ -60,24 +61,31 @@ func (s *Server) describeConfigs(ctx context.Context, c *call, req *kmsg.Describ
 	return resp, nil
 }
 
-// describedConfigs returns at most how many configs of topics and groups the response has.
-func describedConfigs(img *fsm.Image, c *call, req *kmsg.DescribeConfigsRequest) int {
-	topics, groups := 0, 0
+// describedConfigs returns at most how many configs the response has.
+func (s *Server) describedConfigs(img *fsm.Image, c *call, req *kmsg.DescribeConfigsRequest) int {
+	topics, groups, brokers := 0, 0, 0
 	for _, r := range req.Resources {
-		if r.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
+		switch _, exists := img.TopicByName(r.ResourceName); {
+		case r.ResourceType == kmsg.ConfigResourceTypeGroupConfig:
 			groups++
-		} else if _, ok := img.TopicByName(r.ResourceName); ok && c.rights.Visible(authorizer.DescribeConfigs, authorizer.Topic(r.ResourceName)) {
+		case r.ResourceType == kmsg.ConfigResourceTypeBroker:
+			brokers++
+		case exists && c.rights.Visible(authorizer.DescribeConfigs, authorizer.Topic(r.ResourceName)):
 			topics++
 		}
 	}
-	return min(topics, img.NumTopics()+repeatsMax)*len(topicconfig.Keys()) + groups*len(topicconfig.GroupKeys())
+	return min(topics, img.NumTopics()+repeatsMax)*len(topicconfig.Keys()) + groups*len(topicconfig.GroupKeys()) +
+		min(brokers, 1+repeatsMax)*(len(topicconfig.ServerKeys())+len(s.config.Process.Configs))
 }
 
 // configDescriber describes configs for one request.
 type configDescriber struct {
-	img    *fsm.Image
-	static topicconfig.Static
-	self   int32
+	img     *fsm.Image
+	static  topicconfig.Static
+	self    int32
+	process Process
+	// connectionsMax applies while max.connections is not set.
+	connectionsMax int
 	// documented and synonyms are set if the client requested those fields.
 	documented, synonyms bool
 }
@@ -119,9 +127,25 @@ func (d *configDescriber) describe(r kmsg.DescribeConfigsRequestResource, out *k
 			out.Configs = append(out.Configs, d.config(list))
 		}
 	}
-	if r.ResourceType == kmsg.ConfigResourceTypeBroker && r.ResourceName != "" && wants(r, protocolVersionKey) {
-		out.Configs = append(out.Configs, protocolVersionConfig())
+	if r.ResourceType == kmsg.ConfigResourceTypeBroker && r.ResourceName != "" {
+		d.addReadOnly(r, out)
 	}
+}
+
+// addReadOnly adds the configs of this broker that are not dynamic.
+func (d *configDescriber) addReadOnly(r kmsg.DescribeConfigsRequestResource, out *kmsg.DescribeConfigsResponseResource) {
+	for _, c := range append(slices.Clone(d.process.Configs), protocolVersionConfig()) {
+		if !d.documented {
+			c.Documentation = nil
+		}
+		if !d.synonyms {
+			c.ConfigSynonyms = nil
+		}
+		if wants(r, c.Name) {
+			out.Configs = append(out.Configs, c)
+		}
+	}
+	slices.SortFunc(out.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // other returns the configs of a resource that is neither a topic nor a broker. Of these, only groups have any.
@@ -169,7 +193,13 @@ func (d *configDescriber) broker(name string) (lists [][]topicconfig.Value, err 
 	if name != strconv.Itoa(int(d.self)) {
 		return nil, fmt.Sprintf("broker %d cannot describe the configs of broker %.20q; send the request to that broker", d.self, name)
 	}
-	return topicconfig.Server(d.img, d.static.On(d.self)), ""
+	lists = topicconfig.Server(d.img, d.static.On(d.self))
+	for _, list := range lists {
+		if v := &list[0]; v.Key.Name == topicconfig.MaxConnections && v.Source == topicconfig.SourceDefault {
+			v.Value = strconv.Itoa(d.connectionsMax) // a tool that sends the value back must not lift the limit
+		}
+	}
+	return lists, ""
 }
 
 // nullDefaults are broker configs whose default is null in Kafka, because another key supplies the value (for example

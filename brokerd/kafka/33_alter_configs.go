@@ -3,11 +3,15 @@ package kafka
 import (
 	"context"
 	"slices"
+	"strconv"
+	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -55,10 +59,16 @@ type alteredResource struct {
 // configsAltered authorizes each resource, and alters those that are allowed.
 func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *controllerv1.AlterConfigsRequest) []alteredResource {
 	var denied []alteredResource
+	reload := sync.OnceValue(s.config.Process.ReloadTLS)
 	ask.Resources = slices.DeleteFunc(ask.Resources, func(r *controllerv1.AlterConfigsResource) bool {
 		code, message := c.authorizeConfigs(authorizer.AlterConfigs, resourceType(r.GetType()), r.GetName())
 		if code == kerr.ClusterAuthorizationFailed.Code {
 			message = "" // as in Kafka
+		}
+		if code == 0 && s.dropUnchanged(r) && !ask.GetValidateOnly() {
+			if err := reload(); err != nil {
+				code, message = kerr.InvalidRequest.Code, "the broker keeps its previous certificates: "+err.Error()
+			}
 		}
 		if code != 0 {
 			denied = append(denied, alteredResource{resourceType(r.GetType()), r.GetName(), code, message})
@@ -66,6 +76,27 @@ func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *
 		return code != 0
 	})
 	return append(s.forwardConfigs(ctx, c, kind, ask), denied...)
+}
+
+// dropUnchanged removes the changes that Kafka accepts for this broker and the controller would refuse, if they set the
+// value that the broker has. It reports whether one of them names a keystore or a truststore: that is how tools ask Kafka
+// to read the file again.
+func (s *Server) dropUnchanged(r *controllerv1.AlterConfigsResource) (reload bool) {
+	if s.config.Process.Has == nil || resourceType(r.GetType()) != kmsg.ConfigResourceTypeBroker || r.GetName() != strconv.Itoa(int(s.config.NodeID)) {
+		return false
+	}
+	r.Changes = slices.DeleteFunc(r.Changes, func(c *controllerv1.ConfigChange) bool {
+		switch key := c.GetKey(); {
+		case c.GetOperation() != controllerv1.ConfigOperation_CONFIG_OPERATION_SET || c.Value == nil:
+		case key == topicconfig.UncleanLeaderElectionEnable:
+			return c.GetValue() == strconv.FormatBool(topicconfig.UncleanLeaderElection(s.config.Image(), s.config.Static, ""))
+		case topicconfig.DynamicOnlyInKafka(key) && s.config.Process.Has(key, c.GetValue()):
+			reload = reload || strings.HasSuffix(key, "store.location")
+			return true
+		}
+		return false
+	})
+	return reload
 }
 
 // forwardConfigs forwards the changes to the controller. If the call fails, every resource gets its error.

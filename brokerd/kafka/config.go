@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/partlog"
@@ -61,11 +62,23 @@ type Config struct {
 	AutoCreated      TopicDefaults
 	// Static holds the defaults of topic and group configs from the broker's configuration.
 	Static topicconfig.Static
+	// Process may be zero.
+	Process Process
 	// Limits bounds the connections and memory that clients can use.
 	Limits Limits
 	// Series bounds the topics in [Server.TopicTraffic].
 	Series series.Limits
 	Logger hclog.Logger
+}
+
+// Process is the static configuration of the broker's process.
+type Process struct {
+	// Configs are its entries in DescribeConfigs, with documentation and synonyms. They contain no secret.
+	Configs []kmsg.DescribeConfigsResponseResourceConfig
+	// Has reports whether a key already has a value.
+	Has func(key, value string) bool
+	// ReloadTLS reads the certificate files again.
+	ReloadTLS func() error
 }
 
 // Replicas is the part of replica.Manager that the server uses. It must be safe for concurrent use.

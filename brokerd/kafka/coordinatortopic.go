@@ -23,9 +23,11 @@ type CoordinatorTopic struct {
 	SegmentBytes int32
 }
 
+// CoordinatorReplicasDefault is the replication factor to which the topic of a coordinator grows, if none is set.
+const CoordinatorReplicasDefault = 3
+
 const (
 	coordinatorPartitionsDefault   = 50
-	coordinatorReplicasDefault     = 3
 	coordinatorMinISRDefault       = 2
 	coordinatorSegmentBytesDefault = 100 << 20
 	// coordinatorMessageBytesMax is large because one record holds the subscriptions and assignments of a whole group,
@@ -91,7 +93,7 @@ func (t CoordinatorTopic) creatable(img *fsm.Image, name string) *controllerv1.C
 	}
 	factor := int(t.Replicas)
 	if factor == 0 {
-		t.Replicas, factor = coordinatorReplicasDefault, min(img.NumBrokers(), coordinatorReplicasDefault)
+		t.Replicas, factor = CoordinatorReplicasDefault, min(img.NumBrokers(), CoordinatorReplicasDefault)
 	}
 	if factor < int(t.Replicas) {
 		configs = append(configs, &controllerv1.TopicConfig{Key: topicconfig.TargetReplicas, Value: proto.String(strconv.Itoa(int(t.Replicas)))})

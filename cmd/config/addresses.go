@@ -48,7 +48,7 @@ func (lookup LookupFunc) checkAdvertised(ctx context.Context, bound, advertised 
 		return nil
 	}
 	for _, peer := range peers {
-		if local, err := lookup.isLoopback(ctx, peer); err == nil && !local {
+		if local, err := lookup.isLoopback(ctx, peer); err != nil || !local { // a name may resolve only where the node will run
 			return warn(fmt.Sprintf("works only on this machine, but the quorum is at %s; set listeners and advertised.listeners to an address that other machines can reach", peer))
 		}
 	}

@@ -22,6 +22,7 @@ func TestUnusableAdvertisedAddressesAreReported(t *testing.T) {
 		{"", "typo", "c1", "does not resolve"},
 		{"127.0.0.1", "b1", "c1", "listens only on 127.0.0.1:1"},
 		{"", "localhost", "c1", "works only on this machine"},
+		{"0.0.0.0", "localhost", "unresolved", "works only on this machine"},
 	} {
 		in := quorumFlags(flagged("listeners", "A://"+c.bound+":1"), flagged("advertised.listeners", "A://"+c.advertised+":1"),
 			flagged("controller.quorum.bootstrap.servers", c.quorum+":2"))

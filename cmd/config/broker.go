@@ -131,6 +131,7 @@ func (v *Values) broker() (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+	node.Warnings = append(node.Warnings, v.unservedProtocols()...)
 	b := &Broker{
 		Node:                      node,
 		Rack:                      v.text("broker.rack"),
@@ -139,7 +140,7 @@ func (v *Values) broker() (*Broker, error) {
 		HeartbeatInterval:         v.heartbeat(),
 		RegistrationTimeout:       v.millis("initial.broker.registration.timeout.ms"),
 		ControlledShutdown:        v.flag("controlled.shutdown.enable"),
-		ControlledShutdownTimeout: v.millis("controlled.shutdown.timeout.ms"),
+		ControlledShutdownTimeout: max(v.millis("controlled.shutdown.timeout.ms"), time.Nanosecond), // 0 would select the default
 		ReplicaLagMax:             v.millis("replica.lag.time.max.ms"),
 		ReplicaFetchWait:          v.millis("replica.fetch.wait.max.ms"),
 		RetentionCheck:            v.millis("log.retention.check.interval.ms"),

@@ -3,6 +3,8 @@ package config
 import (
 	"slices"
 	"strings"
+
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // GroupProtocol holds the settings of KIP-848 groups, except for the timeouts, which a group can override.
@@ -30,7 +32,7 @@ var (
 
 // listOf accepts a list that has at least one item, and only items that pass ok.
 func listOf(want string, ok func(item string) bool) kind {
-	return kind{want: want, ok: func(s string) bool {
+	return kind{want: want, typ: topicconfig.TypeList, ok: func(s string) bool {
 		list := splitList(s)
 		return len(list) > 0 && !slices.ContainsFunc(list, func(item string) bool { return !ok(item) })
 	}}
@@ -47,10 +49,15 @@ func (v *Values) groupProtocol() GroupProtocol {
 	for _, name := range v.list("group.consumer.assignors") {
 		p.Assignors = append(p.Assignors, assignorNames[name])
 	}
+	return p
+}
+
+// unservedProtocols returns a warning for each group protocol that is enabled, but not implemented.
+func (v *Values) unservedProtocols() (warnings []string) {
 	for _, name := range v.list("group.coordinator.rebalance.protocols") {
 		if strings.EqualFold(name, "share") || strings.EqualFold(name, "streams") {
-			v.warnings = append(v.warnings, "group.coordinator.rebalance.protocols has "+name+", which has no effect: Skiff serves only classic and consumer")
+			warnings = append(warnings, "group.coordinator.rebalance.protocols has "+name+", which has no effect: Skiff serves only classic and consumer")
 		}
 	}
-	return p
+	return warnings
 }

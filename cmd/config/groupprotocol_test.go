@@ -17,8 +17,8 @@ func TestGroupProtocolKeys(t *testing.T) {
 	if got, want := v.groupProtocol(), (GroupProtocol{MembersMax: 7, Assignors: []string{"range", "uniform"}, Upgrade: true}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if !slices.ContainsFunc(v.Warnings(), func(w string) bool { return strings.Contains(w, "has share, which has no effect") }) {
-		t.Errorf("the warnings are %q", v.Warnings())
+	if !slices.ContainsFunc(v.unservedProtocols(), func(w string) bool { return strings.Contains(w, "has share, which has no effect") }) {
+		t.Errorf("the warnings are %q", v.unservedProtocols())
 	}
 	if _, err := load(flagged("group.consumer.assignors", "com.example.MyAssignor")); err == nil || !strings.Contains(err.Error(), "Java classes") {
 		t.Errorf("a custom assignor gets %v", err)

@@ -54,6 +54,8 @@ type Key struct {
 	appliedBy Role
 	// perListener allows the prefix listener.name.NAME, which takes precedence for that listener.
 	perListener bool
+	// general is the name without the listener prefix, if Name has one.
+	general string
 }
 
 const (
@@ -154,13 +156,13 @@ var keys = []Key{
 	{Name: "log.retention.hours", Default: "168", kind: integer(-1, maxInt32), roles: roleBoth, appliedBy: RoleBroker, Doc: "How long records are kept; -1 means forever. Used if neither log.retention.ms nor log.retention.minutes is set."},
 	{Name: "log.retention.bytes", Default: "-1", kind: integer(-1, maxInt64), roles: roleBoth, appliedBy: RoleBroker, Doc: "Size of a partition above which its oldest segments are deleted; -1 means no limit. Topics can override it with retention.bytes."},
 	{Name: "log.retention.check.interval.ms", Default: "300000", kind: integer(1, maxInt64), roles: RoleBroker, Doc: "How often the broker deletes log segments that exceed their retention."},
-	{Name: "log.roll.ms", Default: "604800000", kind: integer(1, maxInt64), roles: roleBoth, appliedBy: RoleBroker, Doc: "A partition starts a new log segment when the first record of the current one is this old. Takes precedence over log.roll.hours."},
-	{Name: "log.roll.hours", Default: "168", kind: integer(1, maxInt32), roles: roleBoth, appliedBy: RoleBroker, Doc: "A partition starts a new log segment when the first record of the current one is this old. Used if log.roll.ms is not set."},
+	{Name: "log.roll.ms", Default: "604800000", kind: integer(1, maxInt64), roles: roleBoth, appliedBy: RoleBroker, Doc: "An append starts a new log segment if the first record of the current one is this old. Takes precedence over log.roll.hours."},
+	{Name: "log.roll.hours", Default: "168", kind: integer(1, maxInt32), roles: roleBoth, appliedBy: RoleBroker, Doc: "An append starts a new log segment if the first record of the current one is this old. Used if log.roll.ms is not set."},
 	{Name: "log.cleanup.policy", Default: "delete", kind: policyList, roles: roleBoth, appliedBy: RoleBroker, Doc: "What happens to old log segments: delete, compact, or compact,delete. Topics can override it with cleanup.policy."},
 	{Name: "log.cleaner.min.cleanable.ratio", Default: "0.5", kind: ratio, roles: roleBoth, appliedBy: RoleBroker, Doc: "A log is compacted when at least this fraction of it was written since the last compaction."},
 	{Name: "log.cleaner.min.compaction.lag.ms", Default: "0", kind: integer(0, maxInt64), roles: roleBoth, appliedBy: RoleBroker, Doc: "Minimum age of a record before it may be compacted."},
 	{Name: "log.cleaner.max.compaction.lag.ms", Default: "9223372036854775807", kind: integer(1, maxInt64), roles: roleBoth, appliedBy: RoleBroker, Doc: "A log is compacted when an uncompacted record reaches this age, regardless of log.cleaner.min.cleanable.ratio."},
-	{Name: "log.cleaner.delete.retention.ms", Default: "86400000", kind: integer(0, maxInt64), roles: roleBoth, appliedBy: RoleBroker, Doc: "How long a tombstone is kept after its first compaction."},
+	{Name: "log.cleaner.delete.retention.ms", Default: "86400000", kind: integer(0, maxInt64), roles: roleBoth, appliedBy: RoleBroker, Doc: "Minimum time for which a tombstone stays after its first compaction. The next compaction after that removes it."},
 	{Name: "log.cleaner.backoff.ms", Default: "15000", kind: integer(1, maxInt64), roles: RoleBroker, Doc: "How often the broker checks for logs to compact."},
 	{Name: "log.cleaner.dedupe.buffer.size", Default: "134217728", kind: integer(1<<20, maxInt64), roles: RoleBroker, Doc: "Bytes of memory for the keys of the log being compacted. A log with more keys needs several passes."},
 	{Name: "log.cleaner.io.max.bytes.per.second", Default: "33554432", kind: amount, roles: RoleBroker, Doc: "Limit on the bytes that log compaction reads and writes per second."},
@@ -174,7 +176,7 @@ var keys = []Key{
 	{Name: "producer.id.expiration.ms", Default: "86400000", kind: integer(1, maxInt32), roles: RoleBroker, Doc: "How long a partition remembers an idle idempotent producer. A retry after that time can write a duplicate."},
 	{Name: "socket.send.buffer.bytes", Default: "-1", kind: integer(-1, maxInt32), roles: RoleBroker, Doc: "Send buffer (SO_SNDBUF) of each connection to a listener; with -1 or 0, the kernel adapts it. Kafka's default of 102400 limits a connection to about 200 KB for each round trip. Linux caps it at net.core.wmem_max."},
 	{Name: "socket.request.max.bytes", Default: "104857600", kind: integer(1024, maxInt32), roles: RoleBroker, Doc: "Maximum size of a client request. The broker closes a connection that announces a larger one. It is at most an eighth of the broker's memory, and 256 MiB."},
-	{Name: "connections.max.idle.ms", Default: "600000", kind: integer(-1, maxInt64), roles: RoleBroker, Doc: "Close a client connection after it has been idle for this long; -1 means never."},
+	{Name: "connections.max.idle.ms", Default: "600000", kind: integer(-1, maxInt64), roles: RoleBroker, Doc: "Close a client connection after it has been idle for this long; -1 means never, and 0 selects the default."},
 	{Name: "max.connections", kind: integer(1, maxInt32), roles: RoleBroker, perListener: true, Doc: "Maximum number of client connections. Default: derived from the open file limit (ulimit -n) and the available memory."},
 	{Name: "max.connections.per.ip", Default: "2147483647", kind: integer(0, maxInt32), roles: RoleBroker, Doc: "Maximum number of client connections from one IP address."},
 	{Name: "max.connections.per.ip.overrides", kind: anyText, roles: RoleBroker, Doc: "Limits that replace max.connections.per.ip for some IP addresses, for example 10.0.0.1:200,10.0.0.2:0."},
@@ -238,9 +240,9 @@ var keys = []Key{
 	{Name: "snapshot.archive.dir", kind: someText, roles: RoleQuorum, Doc: "Directory for periodic backups of the metadata. If it is not set, no backups are made."},
 	{Name: "snapshot.archive.interval.ms", Default: "3600000", kind: integer(1000, maxInt64), roles: RoleQuorum, Doc: "How often a metadata snapshot is written to snapshot.archive.dir, if the metadata has changed."},
 	{Name: "snapshot.archive.retention.count", Default: "48", kind: integer(-1, maxInt32), roles: RoleQuorum, Doc: "Number of snapshots to keep in snapshot.archive.dir; -1 keeps all. The newest valid snapshot is always kept."},
-	{Name: "snapshot.archive.retention.ms", Default: "-1", kind: integer(-1, maxInt64), roles: RoleQuorum, Doc: "How long snapshots are kept in snapshot.archive.dir; -1 means forever. The newest valid snapshot is always kept."},
+	{Name: "snapshot.archive.retention.ms", Default: "-1", kind: integer(-1, maxInt64), roles: RoleQuorum, Doc: "How long snapshots are kept in snapshot.archive.dir; -1 or 0 means forever. The newest valid snapshot is always kept."},
 	{Name: "metadata.history.retention.bytes", Default: "1073741824", kind: integer(-1, maxInt64), roles: RoleQuorum, Doc: "Disk space for the metadata history that `skiff history` reads; 0 selects the default, and -1 disables the history."},
-	{Name: "metadata.history.retention.ms", Default: "2592000000", kind: integer(1, maxInt64), roles: RoleQuorum, Doc: "How long a quorum node keeps the metadata history that `skiff history` reads."},
+	{Name: "metadata.history.retention.ms", Default: "2592000000", kind: integer(1, maxInt64), roles: RoleQuorum, Doc: "Age at which a quorum node deletes a file of the metadata history that `skiff history` reads. The newest file, of up to 64 MiB, is always kept."},
 	{Name: "raft.multiplier", Default: "1", kind: integer(1, 10), roles: RoleQuorum, Doc: "Multiplier for Raft's 500 ms timeouts. Raise it for slow disks or networks."},
 	{Name: "admin.metrics.topics.max", Default: "1000", kind: integer(1, maxInt32), roles: RoleBroker, Doc: "Maximum number of topics that have their own series in a metric. For consumer lag it counts pairs of group and topic. The rest is summed as \"(other)\"."},
 	{Name: "admin.metrics.partitions.max", Default: "2000", kind: integer(0, maxInt32), roles: RoleBroker, Doc: "Maximum number of partitions that have their own series in a metric. A topic that does not fit is summed as partition \"(all)\". 0 sums every topic."},

@@ -16,15 +16,19 @@ import (
 type kind struct {
 	want string
 	ok   func(string) bool
+	// typ is the type that DescribeConfigs reports. The default is a string.
+	typ topicconfig.Type
+	// words are the valid values, if there is a fixed set.
+	words []string
 }
 
 // integer accepts integers in the range [least, most].
 func integer(least, most int64) kind {
-	want := fmt.Sprintf("a whole number from %d to %d", least, most)
+	want, typ := fmt.Sprintf("a whole number from %d to %d", least, most), topicconfig.TypeInt
 	if most == math.MaxInt64 {
-		want = fmt.Sprintf("a whole number of at least %d", least)
+		want, typ = fmt.Sprintf("a whole number of at least %d", least), topicconfig.TypeLong
 	}
-	return kind{want: want, ok: func(s string) bool {
+	return kind{want: want, typ: typ, ok: func(s string) bool {
 		n, err := strconv.ParseInt(s, 10, 64)
 		return err == nil && n >= least && n <= most
 	}}
@@ -40,13 +44,13 @@ func number(want string, least, most float64) kind {
 
 // oneOf accepts the given words, ignoring case.
 func oneOf(words ...string) kind {
-	return kind{want: "one of " + strings.Join(words, ", "), ok: func(s string) bool {
+	return kind{want: "one of " + strings.Join(words, ", "), words: words, ok: func(s string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, s) })
 	}}
 }
 
 // rolesOf accepts a list of Kafka's process roles.
-var rolesOf = kind{want: "broker or controller", ok: func(s string) bool {
+var rolesOf = kind{want: "broker or controller", typ: topicconfig.TypeList, ok: func(s string) bool {
 	list := splitList(s)
 	for _, role := range list {
 		if role != "broker" && role != "controller" {
@@ -57,10 +61,10 @@ var rolesOf = kind{want: "broker or controller", ok: func(s string) bool {
 }}
 
 var (
-	boolean  = oneOf("true", "false")
+	boolean  = kind{want: "one of true, false", typ: topicconfig.TypeBoolean, ok: oneOf("true", "false").ok}
 	anyText  = kind{want: "text", ok: func(string) bool { return true }}
 	someText = kind{want: "a non-empty string", ok: func(s string) bool { return s != "" }}
-	anyList  = kind{want: "a comma-separated list", ok: func(string) bool { return true }}
+	anyList  = kind{want: "a comma-separated list", typ: topicconfig.TypeList, ok: func(string) bool { return true }}
 
 	ratio  = number("a number from 0 to 1", 0, 1)
 	amount = number("a number of at least 1", 1, math.MaxFloat64)
@@ -76,11 +80,11 @@ var (
 		_, err := compilePattern(s)
 		return err == nil
 	}}
-	listenerList = kind{want: "a list of NAME://host:port", ok: func(s string) bool {
+	listenerList = kind{want: "a list of NAME://host:port", typ: topicconfig.TypeList, ok: func(s string) bool {
 		list, err := ParseListeners(s)
 		return err == nil && len(list) > 0
 	}}
-	addressList = kind{want: "a list of host:port", ok: func(s string) bool {
+	addressList = kind{want: "a list of host:port", typ: topicconfig.TypeList, ok: func(s string) bool {
 		for _, a := range splitList(s) {
 			if !isAddress(a) {
 				return false
@@ -88,7 +92,7 @@ var (
 		}
 		return true
 	}}
-	peerList = kind{want: "a list of id@host:port", ok: func(s string) bool {
+	peerList = kind{want: "a list of id@host:port", typ: topicconfig.TypeList, ok: func(s string) bool {
 		_, err := parsePeers(s)
 		return err == nil
 	}}

@@ -210,6 +210,9 @@ func (l *layers) set(v *Values, key Key, s Setting) {
 		key.Name = v.scopedName(key.Name)
 		s.Key = key.Name
 	}
+	if i := slices.IndexFunc(key.kind.words, func(w string) bool { return strings.EqualFold(w, s.Value) }); i >= 0 {
+		s.Value = key.kind.words[i] // package topicconfig would ignore another spelling
+	}
 	before := v.values[key.Name]
 	if before.Source.Kind == s.Source.Kind && s.Source.Kind != SourceDefault {
 		if s.Key != key.Name && before.Source.Name == s.Source.Name {

@@ -23,7 +23,7 @@ func lookupKey(name string) (*Key, bool) {
 		_, rest, found = strings.Cut(rest, ".")
 		if key, known := keysByName[rest]; known && key.perListener {
 			scoped := *key
-			scoped.Name = name
+			scoped.Name, scoped.general = name, key.Name
 			return &scoped, true
 		}
 	}

@@ -74,11 +74,12 @@ func (c configRow) Origin() string {
 // Meaning returns a large time or size in a larger unit, or says that the key has no effect. It may be empty.
 func (c configRow) Meaning() string {
 	n, _ := strconv.ParseInt(c.Value, 10, 64) // 0 for other types
-	if k, ok := topicconfig.Lookup(c.Key); ok && k.NoEffect != "" {
+	ofTopic, _ := topicconfig.Lookup(c.Key)
+	if ofBroker, _ := topicconfig.LookupServer(c.Key); ofTopic.NoEffect != "" || ofBroker.NoEffect != "" {
 		return "no effect"
 	}
 	switch isTime, isSize := strings.HasSuffix(c.Key, ".ms"), strings.HasSuffix(c.Key, ".bytes"); {
-	case (isTime || isSize) && (n == -1 || n > math.MaxInt64/int64(time.Millisecond)):
+	case (isTime || isSize) && (n == -1 && strings.Contains(c.Key, "retention") || n > math.MaxInt64/int64(time.Millisecond)):
 		return "no limit"
 	case isTime && n >= 1000 && n%1000 == 0:
 		return human.Duration(time.Duration(n) * time.Millisecond)

@@ -21,6 +21,9 @@ type ConfigValue struct {
 // ConfigValuesOf converts a result of DescribeConfigs. A broker sends no value for a secret.
 func ConfigValuesOf(described kadm.ResourceConfig) (values []ConfigValue) {
 	for _, c := range described.Configs {
+		if c.Sensitive && c.Source != kmsg.ConfigSourceDefaultConfig {
+			c.Value = new("(hidden)")
+		}
 		values = append(values, ConfigValue{Key: c.Key, Value: c.MaybeValue(), Source: c.Source.String()})
 	}
 	return values

@@ -50,6 +50,9 @@ func unused(name string, kind Type, standard string, least int64, why string) Ke
 	return k
 }
 
+// DynamicOnlyInKafka reports whether Kafka can change a broker config while it runs, and Skiff cannot.
+func DynamicOnlyInKafka(name string) bool { return insteadOfDynamic(name) != "" }
+
 // insteadOfDynamic returns how to change a config that is dynamic in Kafka but not in Skiff, or "" for other names.
 func insteadOfDynamic(name string) string {
 	if rest, ok := strings.CutPrefix(name, "listener.name."); ok {

@@ -117,7 +117,7 @@ func (k Key) chain(img *fsm.Image, static Static, topic string) []Value {
 func (k Key) chainOf(img *fsm.Image, static Static, r fsm.ConfigResource, own Source) []Value {
 	var values []Value
 	if v, ok := img.ConfigValue(r, k.Name); ok && k.Validate(v) == nil {
-		values = append(values, Value{Key: k, Value: v, Source: own})
+		values = append(values, Value{Key: k, Value: strings.TrimSpace(v), Source: own})
 	}
 	return append(values, k.serverChain(img, static)...)
 }
@@ -127,7 +127,7 @@ func (k Key) serverChain(img *fsm.Image, static Static) []Value {
 	var values []Value
 	add := func(v string, ok bool, source Source) {
 		if ok && k.Validate(v) == nil {
-			values = append(values, Value{Key: k, Value: v, Source: source})
+			values = append(values, Value{Key: k, Value: strings.TrimSpace(v), Source: source})
 		}
 	}
 	if node := static[NodeID]; node != "" {
@@ -201,7 +201,7 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 		MinInSyncReplicas:     MinInSync(img, static, topic),
 		FlushMessages:         number(FlushMessages),
 		FlushInterval:         milliseconds(number(FlushMs)),
-		RetentionBytes:        number(RetentionBytes),
+		RetentionBytes:        max(number(RetentionBytes), -1),
 		Retention:             milliseconds(number(RetentionMs)),
 		SegmentBytes:          int32(cmp.Or(number(InternalSegmentBytes), number(SegmentBytes))), //nolint:gosec // the schema bounds it
 		SegmentAge:            milliseconds(number(SegmentMs)),

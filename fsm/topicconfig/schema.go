@@ -107,7 +107,7 @@ var effective = []Key{
 	},
 	{
 		Name: DeleteRetentionMs, ServerName: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
-		Doc: "How long a compacted topic keeps the tombstone of a deleted key after its first compaction, in milliseconds.",
+		Doc: "The minimum time for which a tombstone stays after its first compaction, in milliseconds. The next compaction after that removes it.",
 		min: 0, max: math.MaxInt64,
 	},
 	{
@@ -137,7 +137,7 @@ var effective = []Key{
 	},
 	{
 		Name: MaxCompactionLagMs, ServerName: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: "9223372036854775807",
-		Doc: "How long a record may wait to be compacted, in milliseconds.",
+		Doc: "How long a record may wait to be compacted, in milliseconds. It also holds if no more records are written.",
 		min: 1, max: math.MaxInt64,
 	},
 	{
@@ -182,8 +182,8 @@ var effective = []Key{
 	},
 	{
 		Name: RetentionBytes, ServerName: "log.retention.bytes", Type: TypeLong, Default: "-1",
-		Doc: "How many bytes of a partition are kept before old segments are deleted; -1 for no limit.",
-		min: -1, max: math.MaxInt64,
+		Doc: "How many bytes of a partition are kept before old segments are deleted; a negative value for no limit.",
+		min: math.MinInt64, max: math.MaxInt64,
 	},
 	{
 		Name: RetentionMs, ServerName: "log.retention.ms", Type: TypeLong, Default: "604800000",
@@ -290,7 +290,7 @@ func (k Key) Validate(value string) error {
 		}
 	case TypeString:
 		if k.check == nil {
-			return k.validateWord(value)
+			return k.validateWord(strings.TrimSpace(value))
 		}
 		fallthrough
 	case TypeList:

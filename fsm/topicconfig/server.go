@@ -3,6 +3,7 @@ package topicconfig
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -80,10 +81,13 @@ func unknownServerKey(name string) error {
 
 // Server returns the Chain of every dynamic broker config, sorted by name. static[NodeID] selects the broker.
 func Server(img *fsm.Image, static Static) [][]Value {
-	keys := ServerKeys()
+	keys, names := ServerKeys(), slices.Sorted(maps.Keys(static))
 	for _, e := range slices.Concat(img.Configs(fsm.BrokerResource("")), img.Configs(fsm.BrokerResource(static[NodeID]))) {
-		k, known := LookupServer(e.Key)
-		if i, listed := slices.BinarySearchFunc(keys, e.Key, func(k Key, name string) int { return cmp.Compare(k.Name, name) }); known && !listed {
+		names = append(names, e.Key)
+	}
+	for _, name := range names {
+		k, known := LookupServer(name)
+		if i, listed := slices.BinarySearchFunc(keys, name, func(k Key, name string) int { return cmp.Compare(k.Name, name) }); known && !listed {
 			keys = slices.Insert(keys, i, k) // a config of a single listener
 		}
 	}

@@ -125,6 +125,16 @@ func (s *Store) Watch(ctx context.Context, signals <-chan os.Signal) {
 	}
 }
 
+// Reload reads the files of all stores now, and returns the first error.
+func (set Set) Reload() (first error) {
+	for _, s := range set {
+		err := s.Reload()
+		s.recordReload(err)
+		first = cmp.Or(first, err)
+	}
+	return first
+}
+
 // recordReload counts every failure, and logs the first of a series.
 func (s *Store) recordReload(err error) {
 	s.mu.Lock()

@@ -104,6 +104,7 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	}
 	stores, settings.AdminTLS = append(stores, tlsfiles.NewSet(access.TLS)...), access.TLS
 	defer daemon.WatchTLS(stores)()
+	settings.Process = kafka.Process{Configs: cfg.Values.Describe(derivedValues(cfg, memoryLimit)), Has: cfg.Values.Has, ReloadTLS: stores.Reload}
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
 		return exit.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
@@ -219,20 +220,38 @@ func registrationTimeout(cfg *config.Broker) time.Duration {
 	return max(brokerd.DefaultRegistrationTimeout, 2*cfg.SessionTimeout)
 }
 
+// derivedValues returns the effective values of the keys that have no fixed default, or that the memory bounds.
+func derivedValues(cfg *config.Broker, memoryLimit int64) map[string]string {
+	var advertised []string
+	for _, l := range cfg.Advertised {
+		advertised = append(advertised, l.String())
+	}
+	values := map[string]string{
+		"process.roles":                            "broker",
+		"advertised.listeners":                     strings.Join(advertised, ","),
+		"inter.broker.listener.name":               cfg.InterBroker,
+		"metadata.log.dir":                         cfg.MetadataDir,
+		"initial.broker.registration.timeout.ms":   fmt.Sprint(registrationTimeout(cfg).Milliseconds()),
+		"offsets.topic.replication.factor":         fmt.Sprint(cmp.Or(cfg.Groups.TopicReplicas, kafka.CoordinatorReplicasDefault)),
+		"transaction.state.log.replication.factor": fmt.Sprint(cmp.Or(cfg.Transactions.TopicReplicas, kafka.CoordinatorReplicasDefault)),
+	}
+	if !cfg.Access.Enabled {
+		values["authorizer.class.name"] = "" // Kafka never sends null here
+	}
+	for _, l := range memoryBounds(cfg, memoryLimit) {
+		values[l.key] = fmt.Sprint(min(l.asked, l.bound))
+	}
+	return values
+}
+
 // topicDefaults returns the static values of the dynamic broker configs, such as log.retention.ms. It omits keys that
 // were not set, so that DescribeConfigs reports them as defaults.
 func topicDefaults(cfg *config.Broker) topicconfig.Static {
-	values := make(map[string]string)
-	for _, v := range cfg.Values.All() {
-		if v.Source.Kind != config.SourceDefault {
-			values[v.Key.Name] = v.Text
-		}
-	}
 	defaults := topicconfig.Static{}
 	maps.Copy(defaults, cfg.GroupDefaults)
-	for _, key := range topicconfig.ServerKeys() {
-		if value, given := values[key.ServerName]; given && (value != "" || key.Validate("") == nil) {
-			defaults[key.ServerName] = value
+	for _, v := range cfg.Values.All() {
+		if _, dynamic := topicconfig.LookupServer(v.Key.Name); dynamic && v.Source.Kind != config.SourceDefault {
+			defaults[v.Key.Name] = v.Text
 		}
 	}
 	return defaults

@@ -37,15 +37,7 @@ func checkMemory(cfg *config.Broker, memoryLimit int64) (warnings []string, err 
 		return nil, exit.Usage("lower socket.request.max.bytes, or remove it; a request may use an eighth of the broker's memory, and at most 256 MiB",
 			"configuration: socket.request.max.bytes = %d, but this broker can hold requests of at most %d bytes", asked, budgets.Requests)
 	}
-	for _, l := range []struct {
-		key          string
-		asked, bound int64
-	}{
-		{"socket.request.max.bytes", int64(cfg.RequestBytesMax), budgets.Requests},
-		{"queued.max.request.bytes", cfg.Limits.QueuedRequestBytes, budgets.Requests},
-		{"fetch.max.bytes", int64(cfg.Limits.FetchBytes), kafka.FetchBytesMax},
-		{"log.cleaner.dedupe.buffer.size", cfg.CleanMemory, budgets.Cleaner},
-	} {
+	for _, l := range memoryBounds(cfg, memoryLimit) {
 		if l.asked > l.bound && cfg.Values.Source(l.key).Kind != config.SourceDefault {
 			warnings = append(warnings, fmt.Sprintf("%s = %d counts as %d, because of the broker's memory budget", l.key, l.asked, l.bound))
 		}
@@ -55,3 +47,19 @@ func checkMemory(cfg *config.Broker, memoryLimit int64) (warnings []string, err 
 
 // kafkaRequestBytes is Kafka's default of socket.request.max.bytes.
 const kafkaRequestBytes = 100 << 20
+
+// memoryBound is a configured limit, and the most that the broker's memory allows.
+type memoryBound struct {
+	key          string
+	asked, bound int64
+}
+
+func memoryBounds(cfg *config.Broker, memoryLimit int64) []memoryBound {
+	budgets := brokerd.BudgetsFor(memoryLimit)
+	return []memoryBound{
+		{"socket.request.max.bytes", int64(cfg.RequestBytesMax), budgets.Requests},
+		{"queued.max.request.bytes", cfg.Limits.QueuedRequestBytes, budgets.Requests},
+		{"fetch.max.bytes", int64(cfg.Limits.FetchBytes), min(kafka.FetchBytesMax, budgets.Answers/4)},
+		{"log.cleaner.dedupe.buffer.size", cfg.CleanMemory, budgets.Cleaner},
+	}
+}
