@@ -14,7 +14,7 @@ import (
 var samples = []string{
 	"7", "10000", "20000", "50000", "2000000", "0.25", "true", "false", "X", "/x", "x:1", "1@x:1", "User:x", "X://x:1", "X://y:3", "X:SSL,A:SSL", "TLSv1.3", "",
 	"TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "RULE:^CN=(.*)$/$1/", "accept", "requested", "certificate", "json", "debug", "compact",
-	"LogAppendTime", "bolt", "SSL", "a-token-of-sixteen-characters", authorizer,
+	"LogAppendTime", "zstd", "bolt", "SSL", "a-token-of-sixteen-characters", authorizer,
 }
 
 const (
