@@ -47,7 +47,8 @@ type Limits struct {
 	IdleTimeout time.Duration
 	// AuthenticationTimeout bounds the TLS handshake and the SASL login together. Default 30 s.
 	AuthenticationTimeout time.Duration
-	// TransferTimeout bounds the wait for memory, and the transfer of a frame that exceeds its budget. Default 30 s.
+	// TransferTimeout bounds the wait for memory, and the transfer of a frame that exceeds its budget. See also
+	// transferTime. Default 30 s.
 	TransferTimeout time.Duration
 }
 
@@ -102,7 +103,7 @@ func setDefault[T comparable](v *T, def T) {
 	}
 }
 
-// transferTime returns the time allowed for a response: clientTimeoutMax plus one second per 64 KiB.
-func transferTime(size int) time.Duration {
-	return clientTimeoutMax + time.Duration(size/slowestBytesPerSecond)*time.Second
+// transferTime returns the time allowed for a response: by default clientTimeoutMax, plus one second per 64 KiB.
+func (l Limits) transferTime(size int) time.Duration {
+	return 2*l.TransferTimeout + time.Duration(size/slowestBytesPerSecond)*time.Second
 }

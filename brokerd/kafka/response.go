@@ -42,7 +42,7 @@ func (c *conn) write(req request, resp kmsg.Response) error {
 	if req.isProduce() { // the requests behind it in the pipeline still hold their memory
 		defer c.closeWhenContended(req.frame.budget, slackMax)()
 	}
-	if err := c.nc.SetWriteDeadline(time.Now().Add(transferTime(size))); err != nil {
+	if err := c.nc.SetWriteDeadline(time.Now().Add(c.server.limits.transferTime(size))); err != nil {
 		return errGone
 	}
 	if c.tls != nil && req.isProduce() {
