@@ -61,7 +61,7 @@ suite() {
 	long/journal) ## crash SEEDS=100 random stories of a journal at every write, and fail each write
 		verbose $((${SEEDS:=100} + 10))m 'JournalSurvives' ./brokerd/partlog -journal-seeds "$SEEDS"
 		;;
-	long/outages) ## hold each kind of outage for 40 s under load, and check that `skiff doctor` names it (needs root; RUN=disk)
+	long/outages) ## hold each kind of outage for 40 s under load, and check that doctor, explain and the console name it alike (needs root; RUN=disk)
 		verbose 20m TestDoctorNamesWhatMakesAClientFail ./test/torture -hold 40s -outages "${RUN:-.}"
 		;;
 	long/one-fault) ## give one broker of three each kind of fault, and time until applications work again (needs root; RUN=disk)

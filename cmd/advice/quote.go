@@ -2,18 +2,19 @@ package advice
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 )
 
-// Command returns a command line for a name that a client has chosen, such as "skiff group describe billing --watch".
+// Command returns a command for a name that a client has chosen, such as "skiff group describe billing --watch".
 // The name never becomes a flag.
-func Command(verb, name, flags string) string {
+func Command(verb, name, flags string) Args {
 	if strings.HasPrefix(name, "-") {
-		return strings.TrimSpace("skiff "+verb+" "+flags) + " -- " + ShellQuote(name)
+		return append(strings.Fields("skiff "+verb+" "+flags), "--", name)
 	}
-	return strings.TrimSpace("skiff " + verb + " " + ShellQuote(name) + " " + flags)
+	return slices.Concat(strings.Fields("skiff "+verb), []string{name}, strings.Fields(flags))
 }
 
 // ShellQuote quotes an argument of a command line. It escapes the bytes that cannot be shown, so that a copy has them.

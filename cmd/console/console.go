@@ -62,7 +62,7 @@ func New(cfg Config) *Console {
 		mux: http.NewServeMux(), streams: make(chan struct{}, streamsMax), squaresMax: squaresMax,
 	}
 	c.traffic = cfg.Cluster.NewTrafficMonitor()
-	c.lag.monitor = cfg.Cluster.GroupMonitor(c.currentImage)
+	c.lag.view, c.lag.monitor = c.past, cfg.Cluster.GroupMonitor(c.currentImage)
 	c.recordReads, c.downloads = make(slots, recordReadsMax), make(slots, downloadsMax)
 	for _, p := range pages() {
 		c.mux.Handle("GET "+p.pattern(), c.handler(p))

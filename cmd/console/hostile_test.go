@@ -103,8 +103,7 @@ func TestNoTransactionalIDBecomesAFlag(t *testing.T) {
 		if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
-		for _, path := range []string{"/transactions/" + id, "/transactions"} {
-			s.await(path, "skiff txn describe -- "+id)
-		}
+		s.await("/transactions/"+id, "skiff txn describe -- "+id)
+		s.lacks(s.await("/transactions", "skiff txn list --state Ongoing"), "skiff txn describe")
 	})
 }

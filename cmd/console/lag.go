@@ -22,6 +22,8 @@ const groupItems = 4
 type lagSamples struct {
 	monitor *inspect.GroupMonitor
 	pace    pace
+	// view gets the notes of each sample.
+	view *inspect.View
 	// history has the total lag by group.
 	history sample.Sampler
 }
@@ -32,6 +34,7 @@ type allGroups struct {
 	// list is sorted with problems first.
 	list     []lag.Summary
 	warnings []string
+	notes    []*inspect.Finding
 }
 
 func (l *lagSamples) load(ctx context.Context) (allGroups, error) {
@@ -41,7 +44,9 @@ func (l *lagSamples) load(ctx context.Context) (allGroups, error) {
 		items += groupItems + len(g.Members) + len(g.Offsets)
 	}
 	l.pace.set(items)
-	return allGroups{r.Value, slices.SortedFunc(slices.Values(lag.Summaries(r.Value, "")), lag.ProblemsFirst), r.Warnings}, err
+	notes := inspect.GroupNotes(r, err, "")
+	l.view.SetGroupNotes(notes)
+	return allGroups{r.Value, slices.SortedFunc(slices.Values(lag.Summaries(r.Value, "")), lag.ProblemsFirst), r.Warnings, notes}, err
 }
 
 func (c *Console) allGroups(r *request) func() part[allGroups] {
@@ -56,7 +61,7 @@ func (c *Console) sampleLag(ctx context.Context) {
 		all, _ := l.value.(allGroups)
 		lags := map[string]float64{} // stays empty after a failure, which the pages show
 		for _, g := range all.list {
-			if g.Lag != nil {
+			if g.Lag != nil && g.Omitted.Unknown == 0 {
 				lags[g.Group] = float64(*g.Lag)
 			}
 		}
@@ -91,22 +96,14 @@ type groupRow struct {
 // Class is the CSS class of the condition.
 func (g groupRow) Class() string {
 	switch {
+	case g.Condition == lag.Stuck:
+		return string(toneBad)
 	case g.Problem:
-		return string(toneOfGroup(g.Condition, true))
+		return string(toneWarn)
 	case g.Condition == lag.WithoutMembers || g.Condition == lag.Unknown:
 		return "off"
 	}
 	return string(toneOK)
-}
-
-func toneOfGroup(c lag.Condition, problem bool) tone {
-	switch {
-	case !problem:
-		return toneOK
-	case c == lag.Stuck:
-		return toneBad
-	}
-	return toneWarn
 }
 
 // readersMax is the number of groups that the page of a topic or transaction shows.

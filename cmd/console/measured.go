@@ -72,21 +72,23 @@ func (m measurement) notes() []string {
 	return append([]string{}, m.Warnings...)
 }
 
-// awaitAdvice gives doctor a moment if something is wrong, so that a new page already names the command to type.
+// awaitAdvice gives doctor a moment, so that a new page already has its findings.
 func (c *Console) awaitAdvice(r *request) {
-	if !r.Past && r.moment.Verdict().Level != finding.LevelOK {
+	if !r.Past {
 		c.diagnosis(r)
 	}
 }
 
 func verdictFrom(v past.Verdict) verdict {
-	return verdict{toneOf(v.Level), v.Headline, v.Detail, v.Command}
+	return verdict{toneOf(v.Level), v.Headline, v.Detail, v.Command.String(), v.Finding}
 }
+
+func verdictOf(f *finding.Finding) verdict { return verdictFrom(past.VerdictOf(f)) }
 
 // currentVerdict does not call anything healthy while the console cannot follow the metadata.
 func (c *Console) currentVerdict(r *request, v past.Verdict) verdict {
-	if status := c.past.Status(); !r.Past && status.Cause != "" && v.Level == finding.LevelOK {
-		return verdict{toneWarn, "This page may be outdated.", human.Sentences(status.Cause), "skiff doctor"}
+	if status := c.past.Status(); !r.Past && status.Cause != "" && (v.Level == finding.LevelOK || v.Level == finding.LevelNote) {
+		return verdict{toneWarn, "This page may be outdated.", human.Sentences(status.Cause), "skiff doctor", nil}
 	}
 	return verdictFrom(v)
 }

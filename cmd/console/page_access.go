@@ -203,13 +203,8 @@ func userRowsOf(credentials []fsm.ScramCredential, origins inspect.Origins) (row
 func accessVerdict(p inspect.Protection) verdict {
 	detail := human.Sentences(p.Weaknesses...)
 	if i := slices.IndexFunc(p.Certificates, func(c inspect.Certificate) bool { return c.State != inspect.CertificateValid }); i >= 0 {
-		c := p.Certificates[i]
-		v := verdict{toneWarn, fmt.Sprintf("The certificate of %s %d expires on %s.", c.Role, c.ID, c.Expires.Format(time.DateOnly)), detail, "skiff pki renew"}
-		if c.State == inspect.CertificateExpired {
-			v.Tone, v.Headline = toneBad, fmt.Sprintf("The certificate of %s %d has expired.", c.Role, c.ID)
-		} else if c.State == inspect.CertificateNotReloaded {
-			v.Headline, v.Command = human.Sentences(fmt.Sprintf("%s %d cannot load its new certificate", c.Role, c.ID)), "skiff doctor"
-		}
+		v := verdictOf(p.Certificates[i].Finding())
+		v.Detail = human.Sentences(v.Detail, detail)
 		return v
 	}
 	switch {

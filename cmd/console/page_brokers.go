@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
 )
 
@@ -27,7 +28,7 @@ const plannedMovesMax = 20
 // brokerRow is a broker with its traffic.
 type brokerRow struct {
 	inspect.Broker
-	Standing inspect.Standing
+	Standing explain.Standing
 	In, Out  rate
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
@@ -91,7 +92,11 @@ func (c *Console) groupPage(r *request) (*view, error) {
 	p := &groupDetails{Group: got.Value.Value, Missing: got.Err, Warnings: got.Value.Warnings, OffsetsPartition: -1}
 	p.Group.Group = name
 	if got.OK() {
-		p.Verdict, p.Commands = groupVerdict(p.Group), groupCommands(p.Group)
+		v := past.VerdictOf(p.Finding())
+		if r.moment != nil {
+			v = v.With(slices.DeleteFunc(c.past.Facts(r.moment).AboutGroup(name, p.Coordinator), func(f *inspect.Finding) bool { return f.Kind == finding.Unchecked }))
+		}
+		p.Verdict, p.Commands = verdictFrom(v), groupCommands(p.Group)
 		p.addPartitions(r)
 		p.addMembers(r)
 	}
@@ -120,23 +125,11 @@ func groupMaxAge(last lag.Group) time.Duration {
 	return measureAge(len(last.Offsets)+len(last.Members)) + min(ages, agesPauseMax)
 }
 
-func groupVerdict(g lag.Group) verdict {
-	d := g.Diagnosis
-	v := verdict{Tone: toneOfGroup(d.Condition, d.Problem), Headline: "The group " + d.Condition.Predicate() + ".", Detail: "Its lag is " + g.LagText() + "."}
-	if len(d.Because) > 0 && d.Condition != lag.Behind {
-		v.Detail = human.Sentences(d.Because[0])
-	}
-	if d.Problem {
-		v.Command = d.Command
-	}
-	return v
-}
-
 func groupCommands(g lag.Group) []command {
 	return []command{
-		{"Read the last hour again", g.Command("group reset", "--to-time 1h --dry-run")},
-		{"Skip all waiting records", g.Command("group reset", "--to-latest --dry-run")},
-		{"Delete the group and its offsets", g.Command("group delete", "--dry-run")},
+		{"Read the last hour again", g.Command("group reset", "--to-time 1h --dry-run").String()},
+		{"Skip all waiting records", g.Command("group reset", "--to-latest --dry-run").String()},
+		{"Delete the group and its offsets", g.Command("group delete", "--dry-run").String()},
 	}
 }
 

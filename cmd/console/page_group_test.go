@@ -62,13 +62,16 @@ func TestGroupPagesShowTheStuckMemberFirst(t *testing.T) {
 		s.commitOffset("billing", 1)
 		before := s.offset()
 		s.cluster.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.InstanceID("worker-1"), kgo.DisableAutoCommit())
-		list := s.await("/groups", "Group billing is stuck. Its lag is 2 records.", "skiff explain group billing", "1 to 50 of 51")
+		const stuck = "Group billing is stuck: member worker-1 on"
+		list := s.await("/groups", stuck, "skiff topic consume orders --partition 0 --from 1", "1 to 50 of 51")
 		if first := strings.Index(list.Text, "billing stuck 2"); first < 0 || first > strings.Index(list.Text, "audit-00") {
 			t.Errorf("the stuck group is not the first: %s", list.Text)
 		}
+		s.lacks(s.await("/", stuck), "Everything works")
+		s.await("/topics/orders/0", stuck)
 		s.await("/groups?q=AUDIT-07+", "1 group with this filter")
 		s.await("/topics/orders", "Groups that read orders All 51", "billing stuck 2")
-		page := s.await("/groups/billing", "The group is stuck. Member worker-1 on", "Lag 2 records", "Lag in time 2h", "orders-0 stuck",
+		page := s.await("/groups/billing", stuck, "Lag 2 records", "Lag in time 2h", "orders-0 stuck",
 			"sampled by the console since", "only one member", "skiff group reset billing --to-latest --dry-run", "Broker 1 leads __consumer_offsets-0")
 		if !strings.Contains(html.UnescapeString(page.Body), `2,2]`) {
 			t.Errorf("the chart lacks the lag: %s", page.Body)
@@ -102,7 +105,7 @@ func TestAnyGroupIDHasAPage(t *testing.T) {
 		seen := map[string]bool{}
 		for _, link := range regexp.MustCompile(`href="(/groups/[^"]+)"`).FindAllStringSubmatch(list.Body, -1) {
 			seen[link[1]] = true
-			s.await(html.UnescapeString(link[1]), "The group has no members", "Lag 2 records")
+			s.await(html.UnescapeString(link[1]), "has no members: no consumer", "Lag 2 records")
 		}
 		if len(seen) != len(names) {
 			t.Errorf("the list links to %v", seen)
@@ -126,11 +129,14 @@ func TestTransactionPagesShowWhatIsBlocked(t *testing.T) {
 		if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}, &kgo.Record{Topic: "orders"}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
+		const long = "holds back read_committed consumers of orders-0"
 		const path = "/transactions/pay%2F%3Cb%3E"
 		s.await("/transactions", "No transaction has been open for long", "10m orders-0 2")
-		if r := s.await("/transactions", "The transaction of pay/<b> has been open for 1m"); strings.Contains(r.Text, "Hanging") {
+		if r := s.await("/transactions", long); strings.Contains(r.Text, "Hanging") {
 			t.Errorf("a transaction with a coordinator does not hang: %s", r.Text)
 		}
+		s.lacks(s.await("/", long), "Everything works")
+		s.await("/topics/orders/0", long)
 		s.await(path, "The coordinator aborts it in 8m", "orders-0 3 5 2", "Groups that read orders", "billing")
 		if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 			t.Fatal(err)
@@ -167,6 +173,6 @@ func TestTransactionsPageHasTheCommandForAHangingOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.cluster.Start(broker)
-		s.await("/transactions", "A transaction hangs in orders-0.", "1 record", "skiff txn abort orders-0 --start-offset 3")
+		s.await("/transactions", "hangs in orders-0: no coordinator has it", "1 record", "skiff txn abort orders-0 --start-offset 3")
 	})
 }

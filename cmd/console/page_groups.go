@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -48,32 +47,11 @@ func (c *Console) groupsPage(r *request) (*view, error) {
 
 // groupsVerdict names the most urgent group.
 func groupsVerdict(all allGroups) verdict {
-	list := all.list
-	var problems []lag.Summary
-	var total int64
-	for _, s := range list {
-		if total += integer(s.Lag); s.Problem {
-			problems = append(problems, s)
-		}
+	if len(all.notes) > 0 {
+		return verdictOf(all.notes[0])
 	}
-	switch {
-	case len(problems) == 0 && len(all.warnings) > 0:
-		return verdict{Tone: toneWarn, Headline: "The console may not see all groups.", Command: "skiff doctor"}
-	case len(list) == 0:
-		return verdict{}
-	case len(problems) == 0:
-		return verdict{Tone: toneOK, Headline: "No group needs attention.", Detail: fmt.Sprintf("The total lag of %s is %s.", plural(len(list), "group"), plural(total, "record"))}
+	if len(all.list) > 0 {
+		return verdict{Tone: toneOK, Headline: "No group needs attention."}
 	}
-	first := problems[0]
-	v := verdict{
-		Tone: toneOfGroup(first.Condition, true), Headline: fmt.Sprintf("Group %s %s.", first.Group, first.Condition.Predicate()),
-		Command: lag.Group{Group: first.Group}.Command("explain group", ""),
-	}
-	if first.Lag != nil {
-		v.Detail = fmt.Sprintf("Its lag is %s.", plural(first.Lag, "record"))
-	}
-	if len(problems) > 1 {
-		v.Detail += fmt.Sprintf(" In all, %s of %s need attention.", num(len(problems)), plural(len(list), "group"))
-	}
-	return v
+	return verdict{}
 }

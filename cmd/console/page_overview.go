@@ -8,7 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
-	"github.com/skiffmq/skiff/cmd/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -47,15 +47,16 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 	if r.moment == nil {
 		return nil, r.noMoment
 	}
+	c.awaitAdvice(r)
 	m, summary := r.moment, r.moment.Summary()
 	o := &overview{
-		Offset: m.Offset, Time: human.Time(m.Time), Verdict: verdictFrom(m.Verdict()),
+		Offset: m.Offset, Time: human.Time(m.Time), Verdict: verdictFrom(c.past.ClusterVerdict(m)),
 		Partitions: summary.Counts, Bars: summary.Partitions > c.squaresMax, Moves: c.runningMoves(r),
 		Changes: m.Changes(past.Query{Limit: overviewChanges, ChangesMax: 1}).Events,
 	}
 	var diagnosis *inspect.Diagnosis
 	if !r.Past {
-		diagnosis = c.diagnosis(r)
+		diagnosis = c.past.Doctor()
 		status := c.past.Status()
 		o.addDiagnosis(diagnosis, status)
 		if diagnosis != nil && diagnosis.Stale && diagnosis.Quorum.ActiveID != status.Node {
@@ -91,26 +92,14 @@ func (c *Console) diagnosis(r *request) *inspect.Diagnosis {
 	}
 }
 
-// addDiagnosis adds what the metadata does not show, such as a stopped quorum node or a full disk. d may be nil.
+// addDiagnosis adds the findings that the verdict does not show. d may be nil.
 func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus) {
-	outage := status.Cause != "" // the metadata is outdated, and may say that everything works
-	if outage {
-		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", human.Sentences(status.Cause), "skiff doctor"}
+	if f := o.Verdict.Finding; status.Cause != "" && (f == nil || !f.IsProblem()) { // the metadata is outdated
+		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", human.Sentences(status.Cause), "skiff doctor", nil}
 	}
-	if d == nil || d.Stale {
-		return
+	if d != nil && !d.Stale {
+		o.Doctor, o.Findings = d.Report, slices.DeleteFunc(slices.Clone(d.Problems), func(f *inspect.Finding) bool { return f == o.Verdict.Finding })
 	}
-	if o.Doctor, o.Findings = d.Report, d.Problems; d.Healthy {
-		return
-	}
-	first := d.Problems[0]
-	if outage || o.Verdict.Tone == toneOK {
-		o.Verdict.Headline, o.Verdict.Detail, o.Findings = human.Sentences(first.Cause), human.Sentences(first.Fix), d.Problems[1:]
-	}
-	if o.Verdict.Tone == toneOK {
-		o.Verdict.Tone = toneWarn
-	}
-	o.Verdict.Command = cmp.Or(first.Command.String(), o.Verdict.Command, "skiff doctor")
 }
 
 // nodeLine is a quorum node or a broker in a list.
@@ -221,9 +210,9 @@ func (c *Console) brokersOutlineOf(m *past.Moment) brokersOutline {
 	return o
 }
 
-func brokerState(s inspect.Standing, b past.BrokerSummary) nodeLine {
+func brokerState(s explain.Standing, b past.BrokerSummary) nodeLine {
 	switch {
-	case s.Level != finding.LevelOK:
+	case s.IsProblem():
 		return nodeLine{b.ID, s.Word, string(toneOf(s.Level))}
 	case s.Word != inspect.BrokerActive:
 		return nodeLine{b.ID, s.Word, "off"}

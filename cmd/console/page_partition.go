@@ -32,7 +32,7 @@ type replicaRow struct {
 	inspect.ReplicaLog
 	Rack     string
 	Role     inspect.Role
-	Standing inspect.Standing
+	Standing explain.Standing
 }
 
 func (c *Console) partitionPage(r *request) (*view, error) {
@@ -49,9 +49,7 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 		return nil, notFound(fmt.Sprintf("its partitions are 0 to %d", t.Partitions-1), "topic %s has no partition %d%s", t.Name, n, thenOrNow(r))
 	}
 	measured := c.measureTopic(r, t.Topic, n)
-	if c.awaitAdvice(r); !r.Past && state.Leader != state.Replicas[0] {
-		c.diagnosis(r) // the metadata does not show that the preferred replica is damaged
-	}
+	c.awaitAdvice(r)
 	explained, err := c.past.Explain(r.moment, inspect.Question{Topic: t.Name, Partition: &n})
 	if err != nil {
 		return nil, err
@@ -67,7 +65,7 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	data.Why = memo(r, data.Name, func() []past.Event { return r.moment.Why(past.Partition(t.Name, n), whyMax) })
 	data.Warnings = data.Measurement.notes()
 	for _, log := range data.Logs {
-		row := replicaRow{ReplicaLog: log, Role: inspect.RoleOf(state, log.Broker), Standing: c.past.ReplicaStanding(r.moment, state, log.Broker)}
+		row := replicaRow{ReplicaLog: log, Role: inspect.RoleOf(state, log.Broker), Standing: c.past.Facts(r.moment, log.Broker).OfReplica(state, log.Broker)}
 		if b, ok := r.Image.Broker(log.Broker); ok {
 			row.Rack = b.Rack
 		}

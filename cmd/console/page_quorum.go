@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
@@ -46,7 +47,7 @@ type nodeRow struct {
 
 type sessionRow struct {
 	ID       int32
-	Standing inspect.Standing
+	Standing explain.Standing
 	// Session is nil if the controller has had no heartbeat.
 	Session *inspect.Session
 	Lag     int64

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -31,7 +32,7 @@ type topicData struct {
 type brokerColumn struct {
 	ID       int32
 	Rack     string
-	Standing inspect.Standing
+	Standing explain.Standing
 }
 
 type partitionRow struct {

@@ -59,7 +59,7 @@ func TestPagesNameTheBrokerThatIsDown(t *testing.T) {
 
 		s.cluster.Crash(first)
 		down := fmt.Sprintf("because broker %d is down.", first.ID)
-		s.await("/topics/orders/0", "orders-0 is under-replicated, "+down, "2 of its 3 replicas are in sync", fmt.Sprintf("UTC, broker %d ", first.ID),
+		s.await("/topics/orders/0", "orders-0 is under-replicated, "+down, "2 of its 3 replicas are in sync", fmt.Sprintf("Broker %d was fenced at ", first.ID),
 			"Start it", fmt.Sprint("skiff explain broker ", first.ID), "out of sync down", fmt.Sprintf("leader %d → ", first.ID))
 		s.await("/topics/orders", "3 of 3 partitions are under-replicated, "+down)
 		s.await("/topics", "orders 3 under-replicated")
@@ -94,7 +94,7 @@ func TestPartitionPageNamesABrokenLinkAndTheLag(t *testing.T) {
 		follower := s.cluster.Broker(3 - leader.ID)
 		s.cluster.Quorum.Net.Partition(leader.Name, follower.Name)
 		s.appendTo("orders", 5)
-		s.await("/topics/orders/0", fmt.Sprintf("orders-0 is under-replicated, because broker %d cannot", follower.ID), "out of sync cannot catch up 0 5 0 B")
+		s.await("/topics/orders/0", fmt.Sprintf("orders-0 is under-replicated, because broker %d is unable to catch up", follower.ID), "cannot connect to broker", "out of sync unable to catch up 0 5 0 B")
 		s.await(fmt.Sprint("/brokers/", follower.ID), "1 of its 1 replicas is out of sync")
 
 		s.cluster.Crash(leader)

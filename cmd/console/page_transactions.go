@@ -14,12 +14,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/inspect"
 )
 
-const (
-	// longTransaction is the age from which an open transaction needs attention. It is the default of transaction.timeout.ms.
-	longTransaction = time.Minute
-	// blockedMax is the number of partitions that the row of a transaction names.
-	blockedMax = 4
-)
+// blockedMax is the number of partitions that the row of a transaction names.
+const blockedMax = 4
 
 // transactionPaces has the paces of the list of ids, and of the search for blocked partitions.
 type transactionPaces struct{ ids, partitions pace }
@@ -70,18 +66,6 @@ func (b blockage) hangingRows(list []inspect.OpenTransaction) (rows []hangingRow
 	return rows
 }
 
-func hangingVerdict(list []inspect.OpenTransaction) verdict {
-	t := list[0]
-	v := verdict{
-		Tone: toneBad, Headline: "A transaction hangs in " + t.PartitionName() + ".", Command: "skiff txn hanging",
-		Detail: fmt.Sprintf("No coordinator will end it, so read_committed consumers and compaction stop at offset %d.", t.StartOffset),
-	}
-	if len(list) > 1 {
-		v.Detail += fmt.Sprintf(" In all, %s hang.", plural(len(list), "transaction"))
-	}
-	return v
-}
-
 type transactionRow struct {
 	inspect.Transaction
 	Age time.Duration
@@ -93,7 +77,7 @@ type transactionRow struct {
 }
 
 // Long reports whether the transaction needs attention.
-func (t transactionRow) Long() bool { return t.Age >= longTransaction }
+func (t transactionRow) Long() bool { return t.Age >= inspect.LongTransaction }
 
 // rowOf returns a transaction that shows the partitions with the given names.
 func (b blockage) rowOf(t inspect.Transaction, shown []string) transactionRow {
@@ -109,17 +93,13 @@ func (b blockage) rowOf(t inspect.Transaction, shown []string) transactionRow {
 	return row
 }
 
-// openVerdict describes an open transaction. subject names it.
-func openVerdict(subject string, t transactionRow) verdict {
-	v := verdict{Tone: toneOK, Headline: fmt.Sprintf("%s has been open for %s.", subject, human.Duration(t.Age))}
-	v.Detail = fmt.Sprintf("Until it ends, read_committed consumers stop in %s.", plural(len(t.Partitions), "partition"))
+// openVerdict describes an open transaction, and what its coordinator will do.
+func openVerdict(t transactionRow) verdict {
+	v := verdictOf(inspect.OpenFinding(t.ProducerID, t.Age, t.Partitions))
 	if t.State != "Ongoing" {
-		v.Detail += " Its outcome is decided, and the coordinator is writing the markers."
+		v.Detail = "Its outcome is decided, and the coordinator is writing the markers."
 	} else if left := t.Timeout() - t.Age; left > 0 {
-		v.Detail += fmt.Sprintf(" The coordinator aborts it in %s.", human.Duration(left))
-	}
-	if t.Long() {
-		v.Tone = toneWarn
+		v.Detail = human.Sentences(v.Detail, "the coordinator aborts it in "+human.Duration(left))
 	}
 	return v
 }
@@ -165,19 +145,15 @@ func (c *Console) transactionsPage(r *request) (*view, error) {
 func (p *transactionList) verdictOf(s inspect.TransactionSurvey) verdict {
 	switch {
 	case len(p.Hanging.Value) > 0:
-		return hangingVerdict(p.Hanging.Value)
-	case p.Err != nil:
+		return verdictOf(inspect.HangingProblem(p.Hanging.Value))
+	case len(s.Open) > 0 && p.rowOf(s.Open[0], nil).Long():
+		return openVerdict(p.rowOf(s.Open[0], nil))
+	case p.Err != nil || len(p.Warnings) > 0: // the page says what is unknown
 		return verdict{}
 	case len(s.Open) == 0:
 		return verdict{Tone: toneOK, Headline: "No coordinator has an open transaction."}
 	}
-	oldest := p.rowOf(s.Open[0], nil)
-	if !oldest.Long() {
-		return verdict{Tone: toneOK, Headline: "No transaction has been open for long.", Detail: fmt.Sprintf("The oldest of %s is %s old.", plural(len(s.Open), "open transaction"), human.Duration(oldest.Age))}
-	}
-	v := openVerdict("The transaction of "+oldest.TransactionalID, oldest)
-	v.Command = advice.Command("txn describe", oldest.TransactionalID, "")
-	return v
+	return verdict{Tone: toneOK, Headline: "No transaction has been open for long."}
 }
 
 type transactionDetails struct {
@@ -220,9 +196,9 @@ func (c *Console) transactionPage(r *request) (*view, error) {
 	}
 	switch {
 	case len(own) > 0:
-		p.Verdict = hangingVerdict(own)
+		p.Verdict = verdictOf(inspect.HangingProblem(own))
 	case p.IsOpen():
-		p.Verdict = openVerdict("The transaction", p.transactionRow)
+		p.Verdict = openVerdict(p.transactionRow)
 	case p.State == "Blocked":
 		p.Verdict = verdict{Tone: toneBad, Headline: "The coordinator blocks this id.", Detail: "Its last record is malformed, so its producer cannot start.", Command: "skiff doctor"}
 	default:

@@ -38,7 +38,7 @@ func TestOverviewShowsAFailureWithItsCauseAndThePastWithout(t *testing.T) {
 		before, beforeTime := s.offset(), time.Now()
 		time.Sleep(2 * time.Minute)
 		s.cluster.Crash(s.cluster.Broker(3))
-		now := s.await("/", "Broker 3 is down.", "Why orders-0 is under-replicated", "Broker 3 down", "Failure: broker 3", "Doctor has")
+		now := s.await("/", "Broker 3 is down.", "Why orders-0 is under-replicated", "Broker 3 down", "Failure: broker 3", "Broker 3 is fenced and does not answer")
 		if n := strings.Count(now.Body, `<a class="cell warn"`); n != 6 || !strings.Contains(now.Body, `<use href="#failure"`) {
 			t.Errorf("got %d marked squares, want 6, and a failure on the time line", n)
 		}

@@ -23,7 +23,7 @@ const (
 )
 
 func toneOf(level finding.Level) tone {
-	return map[finding.Level]tone{finding.LevelOK: toneOK, finding.LevelWarning: toneWarn, finding.LevelFailure: toneBad}[level]
+	return map[finding.Level]tone{finding.LevelOK: toneOK, finding.LevelNote: toneWarn, finding.LevelWarning: toneWarn, finding.LevelFailure: toneBad}[level]
 }
 
 // effect returns what a decision did. If the query has selected one partition, that says more than the sum of all.
@@ -41,6 +41,8 @@ type verdict struct {
 	Headline string `json:"headline"`
 	Detail   string `json:"detail,omitempty"`
 	Command  string `json:"command,omitempty"`
+	// Finding is the source of the cause and the next step. It may be nil.
+	Finding *finding.Finding `json:"finding,omitempty"`
 }
 
 // command is a command line with its purpose.

@@ -33,6 +33,9 @@ const (
 var ErrOnlyBrokers = exit.Usage("pass --controllers too, or add it to the profile; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS",
 	"this command needs the quorum's addresses, but only brokers were specified")
 
+// DoctorClientID marks a client that only observes. Brokers do not report its errors as refusals.
+const DoctorClientID = "skiff-doctor"
+
 // Config says how to reach a cluster.
 type Config struct {
 	// Controllers are addresses of quorum nodes. Without them, only the calls to brokers work.
@@ -46,8 +49,8 @@ type Config struct {
 	Credentials config.Client
 	// Timeout is how long the caller waits for a call. The context enforces it; a step that may hang gets a share of it.
 	Timeout time.Duration
-	// Version is the software version that brokers see.
-	Version string
+	// Version and ClientID are what brokers see. ClientID may be empty.
+	Version, ClientID string
 	// LocalFixes returns the advice for the nodes of `skiff up`. It may be nil.
 	LocalFixes func(context.Context) LocalFixes
 	// Dial replaces TCP in tests.
@@ -228,6 +231,9 @@ func (cfg Config) DialBrokers(servers []string, overrides ...kgo.Opt) (*kgo.Clie
 	options := []kgo.Opt{
 		kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", cfg.Version),
 		kgo.RetryTimeout(cfg.Timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter),
+	}
+	if cfg.ClientID != "" {
+		options = append(options, kgo.ClientID(cfg.ClientID))
 	}
 	if cfg.Credentials.SASL != nil {
 		options = append(options, kgo.SASL(cfg.Credentials.SASL))

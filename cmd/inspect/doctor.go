@@ -47,6 +47,8 @@ type Report struct {
 	Notes []*Finding `json:"notes"`
 }
 
+func (r *Report) findings() []*Finding { return slices.Concat(r.Problems, r.Notes) }
+
 // add appends the findings that are not nil.
 func (r *Report) add(list ...*Finding) {
 	for _, f := range list {
@@ -60,15 +62,15 @@ func (r *Report) add(list ...*Finding) {
 
 // Doctor examines the quorum, the brokers and the partitions. An unreachable cluster is a problem in the report, and not an error.
 func (c *Cluster) Doctor(ctx context.Context) (*Report, error) {
-	d, err := c.examine(ctx, nil)
+	d, err := c.examine(ctx, nil, c.sampleGroups(""))
 	if err != nil {
 		return nil, err
 	}
 	return d.Report, nil
 }
 
-// examine implements Doctor. current is the metadata if the caller follows it, and nil otherwise.
-func (c *Cluster) examine(ctx context.Context, current *fsm.Image) (*Diagnosis, error) {
+// examine implements Doctor. current is the metadata if the caller follows it, and nil otherwise. groups may be nil.
+func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupCheck) (*Diagnosis, error) {
 	status, err := c.diagnoseQuorum(ctx, c.cfg.Timeout/3) // a node that hangs must not use up the time for the others
 	if err != nil {
 		return nil, err
@@ -79,15 +81,20 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image) (*Diagnosis, 
 	status.image = current
 	if known := status.reference(); known == nil || !known.Active {
 		c.examineWithoutController(ctx, status, r)
-	} else if brokers, err := c.fetchBrokers(ctx, status); client.IsDenial(err) {
-		r.add(finding.New(finding.Certificate, advice.Step{Fix: advice.ForCredentials(err.Error())}, "cannot check the brokers: %s", client.Reason(err)))
-	} else if err != nil {
-		r.add(finding.New(finding.NotReady, next("repeat the command with a longer --timeout"), "cannot check the brokers: %v", err))
+	} else if brokers, err := c.fetchBrokers(ctx, status); err != nil {
+		p := finding.New(finding.NotReady, next("repeat the command with a longer --timeout"), "cannot check the brokers: %s", client.Reason(err))
+		if p.Everything = true; client.IsDenial(err) {
+			p.Kind, p.Fix = finding.Certificate, advice.ForCredentials(err.Error())
+		}
+		r.add(p)
 	} else {
 		brokers.hanging, brokers.hangingError = c.findHanging(ctx, brokers)
 		brokers.addTo(r)
 		c.examineBalance(ctx, r)
-		d.faults = brokers.faults()
+		faulty := slices.ContainsFunc(r.Problems, func(p *Finding) bool { return p.Blocks }) // the groups would only show its effects
+		if _, used := brokers.image.TopicByName(fsm.OffsetsTopic); used && groups != nil && !faulty {
+			r.add(groups(ctx, brokers)...)
+		}
 	}
 	r.add(status.failingTasks()...)
 	r.Healthy = len(r.Problems) == 0

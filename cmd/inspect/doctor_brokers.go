@@ -27,7 +27,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 	active := 0
 	for _, b := range s.brokers {
 		if !blames(causes, b.ID) && !s.image.Removing(b.ID) { // examineBalance describes a removal
-			for _, note := range b.notes(s.now) {
+			for _, note := range b.notes(s.image, s.now) {
 				r.add(note.Of(b.ID))
 			}
 		}
@@ -40,6 +40,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 	effects := append(s.replication(partitions, causes), s.transactions()...)
 	effects, later = append(effects, s.refusals()...), append(later, s.uncompactedInternalTopics()...)
 	r.add(slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
+	r.add(s.longTransactions()...)
 	r.add(s.uncleanNote(), s.cappedMinISRNote())
 	r.add(append(s.transactionsTopicNotes(), s.thinInternalTopicNotes()...)...)
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader, %d are below min.insync.replicas, %d are under-replicated",
@@ -59,8 +60,17 @@ func (s *brokerSurvey) causes() []*Finding {
 		}
 		list = append(list, p.Of(b.ID))
 	}
+	return s.withLinks(list)
+}
+
+// withLinks completes and sorts the faults of brokers. Some may be nil.
+func (s *brokerSurvey) withLinks(list []*Finding) []*Finding {
 	list = byCause(list)
-	return byCause(append(list, s.links(list)...))
+	list = byCause(append(list, s.links(list)...))
+	for _, p := range list {
+		p.Blocks = true
+	}
+	return list
 }
 
 // blames reports whether one of the problems is about the broker.
@@ -119,6 +129,8 @@ func (b *probedBroker) livenessProblem() *Finding {
 	switch {
 	case b.health.GetExitError() != "":
 		return finding.New(finding.NodeDown, next("correct that, then %s", b.startFix()), "%s has exited: %s", b.name(), b.health.GetExitError())
+	case b.localExit != "":
+		return finding.New(finding.NodeDown, b.startFix(), "%s has exited: %s", b.name(), b.localExit)
 	case (b.Fenced || b.silent) && b.localFix.Fix == "" && b.isCutFromController():
 		return finding.New(finding.Link, next(reachFix), "%s runs, but cannot reach node %d, the active controller; %s", b.name(), b.controller, b.otherNodes())
 	case b.Fenced && b.dialError != nil:
@@ -173,15 +185,14 @@ func (b *probedBroker) clockSkew() *Finding {
 }
 
 // notes describes a broker without a problem.
-func (b *probedBroker) notes(now time.Time) []*Finding {
-	if b.HeldFenced() || b.Drained() {
-		hold := "fenced"
-		if b.Drained() {
-			hold = "drained"
-		}
-		return []*Finding{finding.Note(finding.Maintenance, next("`skiff broker resume %d` ends that", b.ID), "an operator has %s %s", hold, b.name())}
+func (b *probedBroker) notes(img *fsm.Image, now time.Time) []*Finding {
+	if s := (explain.Facts{Image: img}).OfBroker(b.ID); s.Level != finding.LevelOK {
+		return []*Finding{finding.Note(finding.Maintenance, s.Step, "%s", s.Cause)}
 	}
 	var notes []*Finding
+	if b.current() == nil {
+		notes = append(notes, finding.Note(finding.Unchecked, advice.Step{}, "%s has sent no recent health report, so its disks were not checked", b.name()))
+	}
 	if b.dialError != nil {
 		notes = append(notes, finding.Note(finding.Address, advice.Step{}, "%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
 	}

@@ -58,7 +58,7 @@ func (s *brokerSurvey) transactionsTopicNotes() (notes []*Finding) {
 		return nil
 	}
 	lacks := func(config, event string) *Finding {
-		return finding.Note(finding.Transaction, next("run `skiff topic alter %s --config %s`", fsm.TransactionsTopic, config),
+		return finding.Note(finding.Coordinator, next("run `skiff topic alter %s --config %s`", fsm.TransactionsTopic, config),
 			"%s lacks %s, so %s can tear a transaction", fsm.TransactionsTopic, config, event)
 	}
 	settings := topicconfig.Of(s.image, nil, fsm.TransactionsTopic)

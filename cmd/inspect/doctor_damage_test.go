@@ -67,8 +67,8 @@ func TestDoctorNamesTheWayOutWithoutAGoodCopy(t *testing.T) {
 				t.Errorf("no fix says %q", blocker)
 			}
 			topic, _ := c.Image().TopicByName("orders")
-			faults := []explain.Fault{{Broker: c.Partition("orders", 0).Replicas[0], Leader: -1}}
-			if e := explain.Partition(explain.Facts{Image: c.Image(), Faults: faults}, topic, 0, c.Partition("orders", 0)); strings.Contains(strings.Join(e.Needs, " "), "skiff elect") {
+			faults := []*Finding{(&Finding{Blocks: true}).Of(c.Partition("orders", 0).Replicas[0])}
+			if e := explain.Partition(explain.Facts{Image: c.Image(), Findings: faults}, topic, 0, c.Partition("orders", 0)); strings.Contains(strings.Join(e.Needs, " "), "skiff elect") {
 				t.Errorf("explain advises electing a damaged replica: %q", e.Needs)
 			}
 			if _, err := kadm.NewClient(c.Client()).DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "orders", At: 2}}.Offsets()); err != nil {

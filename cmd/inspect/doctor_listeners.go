@@ -44,8 +44,14 @@ func (b *probedBroker) expiredCertificate(now time.Time) *Finding {
 	if listener == "" || expires.After(now) {
 		return nil
 	}
-	return finding.New(finding.Certificate, next("check the clocks; then run `skiff pki renew` and install the new files for %s", b.name()),
-		"the certificate of %s on listener %s expired at %s", b.name(), listener, expires.UTC().Format(time.RFC3339))
+	return expiredProblem(b.name(), listener, expires)
+}
+
+func expiredProblem(holder, listener string, expires time.Time) *Finding {
+	p := finding.New(finding.Certificate, next("check the clocks; then run `skiff pki renew` and install the new files for %s", holder),
+		"the certificate of %s on listener %s expired at %s", holder, listener, expires.UTC().Format(time.RFC3339))
+	p.Level = finding.LevelFailure
+	return p
 }
 
 // unusableCertificate returns a problem if its certificate keeps a broker from the quorum, so that it cannot report the cause.
@@ -58,7 +64,7 @@ func (s *brokerSurvey) unusableCertificate(b *probedBroker) *Finding {
 			next("`skiff pki denied` shows why; give the broker a certificate that is not denied, or run `skiff pki allow %s`; if it is gone for good, run `skiff broker unregister %d`", name, b.ID),
 			"the certificate of %s is denied as %s", b.name(), name)
 	}
-	return cmp.Or(s.local.certificateExit(b.name(), b.ID), b.stoppedWithBadCertificate(s.now))
+	return b.stoppedWithBadCertificate(s.now)
 }
 
 // deniedName returns the name under which the metadata denies the broker's certificate, or "".

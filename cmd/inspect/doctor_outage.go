@@ -64,8 +64,7 @@ func (s *brokerSurvey) causesWithoutController(waiting []int32) []*Finding {
 		}
 		list = append(list, cmp.Or(p, b.fullDirectory(s.image), s.listenerProblem(b)).Of(b.ID))
 	}
-	list = byCause(list)
-	return byCause(append(list, s.links(list)...))
+	return s.withLinks(list)
 }
 
 // waitingBrokers returns the sorted ids of the brokers that have recently reported their position to a reachable node.

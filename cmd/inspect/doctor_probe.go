@@ -100,7 +100,7 @@ func (cfg Config) probeListener(ctx context.Context, p *listenerProbe) error {
 			return err
 		}
 	}
-	_, err = wire.NewConn(conn, wire.Options{ClientID: "skiff-doctor"}).Request(ctx, kmsg.NewPtrApiVersionsRequest())
+	_, err = wire.NewConn(conn, wire.Options{ClientID: DoctorClientID}).Request(ctx, kmsg.NewPtrApiVersionsRequest())
 	return tlsfiles.Explain(err)
 }
 

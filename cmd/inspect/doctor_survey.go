@@ -43,7 +43,6 @@ type brokerSurvey struct {
 	clientAddresses []string
 	// cluster is the name in the certificates of the nodes. It may be empty.
 	cluster string
-	local   LocalFixes
 }
 
 // probedBroker is a registered broker with its health report and the result of one connection to each listener.
@@ -71,6 +70,8 @@ type probedBroker struct {
 	silent bool
 	// localFix is its entry in LocalFixes.nodes.
 	localFix advice.Step
+	// localExit is its entry in LocalFixes.Exits.
+	localExit string
 }
 
 // current returns the health report if it describes the present, and nil otherwise.
@@ -110,11 +111,24 @@ func (c *Cluster) fetchBrokers(ctx context.Context, status Quorum) (*brokerSurve
 	if err != nil || !node.Active {
 		return s, err
 	}
-	if err := s.awaitRefusals(ctx, quorum, node); err != nil {
+	if err := cmp.Or(s.awaitFirstReports(ctx, quorum, node), s.awaitRefusals(ctx, quorum, node)); err != nil {
 		return nil, err
 	}
 	s.waiting = waitingPartition(ctx, quorum, img)
 	return s, s.findSilent(ctx, quorum, node.Address, deadline)
+}
+
+// awaitFirstReports waits a while for the brokers that have only just started.
+func (s *brokerSurvey) awaitFirstReports(ctx context.Context, quorum *client.Client, node *Node) error {
+	isNew := func(b *probedBroker) bool { return b.Active() && b.dialError == nil && b.health == nil }
+	for slices.ContainsFunc(s.brokers, isNew) && time.Since(s.now) < healthAgeMax/2 && sleep.For(ctx, nodePoll) {
+		reports, err := quorum.ListHealth(ctx, node.Address)
+		if err != nil {
+			return err
+		}
+		s.addHealth(node.ID, reports)
+	}
+	return nil
 }
 
 // surveyBrokers connects to every broker of img, and reads their reports from all nodes. Only the active controller has
@@ -125,13 +139,13 @@ func (c *Cluster) surveyBrokers(ctx context.Context, quorum *client.Client, stat
 	if err != nil {
 		return nil, err
 	}
-	s := &brokerSurvey{image: img, now: time.Now(), clientAddresses: c.cfg.ClientAddresses, local: status.local}
+	s := &brokerSurvey{image: img, now: time.Now(), clientAddresses: c.cfg.ClientAddresses}
 	if names := NodeNames(node.result.Status); len(names) > 0 {
 		s.cluster = names[0].Cluster
 	}
 	var probes sync.WaitGroup
 	for b := range img.Brokers() {
-		p := &probedBroker{Broker: b, controller: status.ActiveID, localFix: status.local.Nodes[b.ID]}
+		p := &probedBroker{Broker: b, controller: status.ActiveID, localFix: status.local.Nodes[b.ID], localExit: status.local.Exits[b.ID]}
 		s.brokers = append(s.brokers, p)
 		probes.Go(func() { p.probes, p.dialError = c.cfg.probeBroker(ctx, b) })
 		if b.Fenced && node.Active {
@@ -195,7 +209,7 @@ func (s *brokerSurvey) addHealth(node int32, reports []*quorumv1.HealthReport) {
 		if b.health == nil || age < b.healthAge {
 			b.health, b.healthAge = r.GetHealth(), age
 		}
-		if age <= healthAgeMax {
+		if age <= healthAgeMax && !slices.Contains(b.reaches, node) {
 			b.reaches = append(b.reaches, node)
 		}
 	}

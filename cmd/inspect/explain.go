@@ -3,16 +3,15 @@ package inspect
 import (
 	"context"
 	"fmt"
-	"slices"
+	"sync"
 
 	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
-	"github.com/skiffmq/skiff/cmd/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/inspect/lag"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // storyEvents is the number of recent history events that an explanation considers.
@@ -45,39 +44,54 @@ func (c *Cluster) Explain(ctx context.Context, q Question) (r Result[[]explain.E
 		q.Topic, q.Partition = PartitionOf(q.Topic, topicIn(facts.Image))
 	}
 	topic, exists := facts.Image.TopicByName(q.Topic)
-	if q.Broker == nil && !exists {
-		e, warnings, err := c.explainMissing(ctx, facts.Image, q)
-		return Result[[]explain.Explanation]{[]explain.Explanation{e}, append(r.Warnings, warnings...)}, err
-	}
+	// Doctor can take most of the time, so it runs beside the other reads.
+	var doctor sync.WaitGroup
+	defer doctor.Wait()
+	var findings []*Finding
 	if q.Moment == "" {
-		if q.Broker != nil || facts.Image.NumLeaderless() > 0 {
+		doctor.Go(func() { findings = c.findingsFor(ctx, img.Value, q.Topic, exists) })
+		if q.Broker != nil || exists && facts.Image.NumLeaderless() > 0 {
 			facts.Live = c.live(ctx, &controllerv1.DiagnoseRequest{BrokerId: q.Broker, Topic: q.Topic})
 		}
-		if facts.Faults, err = c.faults(ctx, facts.Image); err != nil {
-			r.Warnings = append(r.Warnings, "cannot check the brokers: "+client.Reason(err))
-		}
 	}
-	if q.Broker == nil {
-		r.Value, err = c.explainTopic(ctx, facts, topic, q.Partition)
+	if q.Broker == nil && !exists {
+		e, warnings, err := c.explainMissing(ctx, facts.Image, q)
+		doctor.Wait()
+		e.Prepend(explain.Facts{Findings: findings}.About(func(f *Finding) bool { return f.Topic == q.Topic }))
+		return Result[[]explain.Explanation]{[]explain.Explanation{e}, append(r.Warnings, warnings...)}, err
+	}
+	if err := c.addHistory(ctx, &facts, q); err != nil {
 		return r, err
 	}
-	facts.Fencings, err = c.registrations(ctx, facts.Image, []int32{*q.Broker})
-	r.Value = []explain.Explanation{explain.Broker(facts, *q.Broker)}
+	doctor.Wait()
+	if facts.Findings = findings; q.Broker != nil {
+		r.Value = []explain.Explanation{explain.Broker(facts, *q.Broker)}
+		return r, nil
+	}
+	r.Value, err = explainPartitions(facts, topic, q.Partition)
 	return r, err
 }
 
-// explainTopic explains one partition, or all of them if partition is nil.
-func (c *Cluster) explainTopic(ctx context.Context, facts explain.Facts, t *fsm.Topic, partition *int32) ([]explain.Explanation, error) {
-	req := upTo(facts.Image, &quorumv1.HistoryRequest{Topic: t.Name(), PartitionId: partition, Newest: storyEvents})
-	history, err := c.Events(ctx, req)
-	if err != nil {
-		return nil, err
+// findingsFor runs doctor. It checks only the groups that read the topic.
+func (c *Cluster) findingsFor(ctx context.Context, img *fsm.Image, topic string, exists bool) []*Finding {
+	var groups groupCheck
+	if exists {
+		groups = c.sampleGroups(topic)
 	}
-	facts.Events = history.List
-	if facts.Fencings, err = c.fencings(ctx, facts.Image); err != nil {
-		return nil, err
+	d, _ := c.examine(ctx, img, groups) // it fails only without a quorum, and img has come from there
+	return d.findings()
+}
+
+func (c *Cluster) addHistory(ctx context.Context, facts *explain.Facts, q Question) (err error) {
+	if q.Broker != nil {
+		facts.Fencings, err = c.registrations(ctx, facts.Image, []int32{*q.Broker})
+		return err
 	}
-	return explainPartitions(facts, t, partition)
+	history, err := c.Events(ctx, upTo(facts.Image, &quorumv1.HistoryRequest{Topic: q.Topic, PartitionId: q.Partition, Newest: storyEvents}))
+	if facts.Events = history.List; err == nil {
+		facts.Fencings, err = c.fencings(ctx, facts.Image)
+	}
+	return err
 }
 
 func explainPartitions(facts explain.Facts, t *fsm.Topic, partition *int32) (list []explain.Explanation, _ error) {
@@ -181,36 +195,9 @@ func (c *Cluster) live(ctx context.Context, req *controllerv1.DiagnoseRequest) *
 	return resp
 }
 
-// faults returns what doctor finds wrong with brokers and links. It returns nil if no controller is active.
-func (c *Cluster) faults(ctx context.Context, img *fsm.Image) ([]explain.Fault, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout/3)
-	defer cancel()
-	status := c.inspectQuorum(ctx, c.cfg.Timeout/20)
-	if known := status.reference(); known == nil || !known.Active {
-		return nil, nil
+// ExplainGroup adds the findings of doctor to the diagnosis of a group. Without access to the quorum there are none.
+func (c *Cluster) ExplainGroup(ctx context.Context, g lag.Group, e *explain.Explanation) {
+	if d, err := c.examine(ctx, nil, nil); err == nil && d.Quorum.reference() != nil {
+		e.Prepend(explain.Facts{Findings: d.findings()}.AboutGroup(g.Group, g.Coordinator))
 	}
-	s, err := c.surveyBrokers(ctx, c.quorum, status, img)
-	if err != nil {
-		return nil, err
-	}
-	return s.faults(), nil
-}
-
-// faults converts the causes for package explain.
-func (s *brokerSurvey) faults() (list []explain.Fault) {
-	for _, p := range s.causes() {
-		fault := explain.Fault{Cause: p.Cause, Fix: p.Fix, Broker: p.Brokers[0], Leader: fsm.NoLeader}
-		if len(p.Brokers) == 1 {
-			// The history explains a fenced broker, but has nothing on disks, certificates and links.
-			if b := s.broker(fault.Broker); !b.Fenced || b.health.GetExitError() != "" || !slices.Contains([]finding.Kind{finding.NodeDown, finding.NotReady, finding.Refused}, p.Kind) {
-				list = append(list, fault)
-			}
-			continue
-		}
-		for _, follower := range slices.Delete(slices.Clone(p.Brokers), 1, 2) {
-			fault.Broker, fault.Leader = follower, p.Brokers[1]
-			list = append(list, fault)
-		}
-	}
-	return list
 }

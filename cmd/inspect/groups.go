@@ -49,7 +49,11 @@ func (c *Cluster) GroupMonitor(image func(context.Context) *fsm.Image) *GroupMon
 
 // List samples all groups, sorted by name. It looks up the age of a record only where the lag has stood still since the
 // previous sample. If only some brokers or groups fail, it warns.
-func (m *GroupMonitor) List(ctx context.Context) (r Result[[]lag.Group], err error) {
+func (m *GroupMonitor) List(ctx context.Context) (Result[[]lag.Group], error) {
+	return m.list(ctx, func(o *lag.Offset, now time.Time) bool { return o.StillAt(now) > 0 })
+}
+
+func (m *GroupMonitor) list(ctx context.Context, only func(*lag.Offset, time.Time) bool) (r Result[[]lag.Group], err error) {
 	r.Value = []lag.Group{}
 	img := m.image(ctx)
 	r.Warnings, err = m.cluster.WithAdminAt(ctx, img, func(ctx context.Context, a *Admin) error {
@@ -63,7 +67,7 @@ func (m *GroupMonitor) List(ctx context.Context) (r Result[[]lag.Group], err err
 			a.readCommitted(ctx, chunk)
 		}
 		groups = slices.DeleteFunc(groups, func(g *lag.Group) bool { return errors.Is(g.Err, kerr.GroupIDNotFound) })
-		if err := m.measure(ctx, a, groups, func(o *lag.Offset, now time.Time) bool { return o.StillAt(now) > 0 }); err != nil {
+		if err := m.measure(ctx, a, groups, only); err != nil {
 			return err
 		}
 		var failed []*lag.Group

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -123,7 +124,7 @@ func (a *Admin) readEnds(ctx context.Context, groups []*lag.Group) (map[string]t
 			if o.Offline = leader < 0; end.Err == nil {
 				o.End, o.Stable = new(end.Offset), end.Offset
 			}
-			if o.End != nil && o.Committed != nil && *o.Committed < *o.End {
+			if o.End != nil && *cmp.Or(o.Committed, new(int64)) < *o.End {
 				lagging[id] = leader
 			}
 		}
@@ -133,7 +134,11 @@ func (a *Admin) readEnds(ctx context.Context, groups []*lag.Group) (map[string]t
 		for i := range g.Offsets {
 			o := &g.Offsets[i]
 			if start, found := starts[PartitionID{o.Topic, o.Partition}]; found && start.Err == nil {
-				o.Start = start.Offset
+				if o.Start = start.Offset; o.Committed == nil {
+					o.Uncommitted = max(*o.End-o.Start, 0)
+				}
+			} else if found && o.Committed == nil {
+				o.End = nil // the number of records is unknown
 			}
 			if stable, found := stables[PartitionID{o.Topic, o.Partition}]; found && stable.Err == nil {
 				o.Stable = min(o.Stable, stable.Offset)
@@ -144,8 +149,11 @@ func (a *Admin) readEnds(ctx context.Context, groups []*lag.Group) (map[string]t
 }
 
 func addUncommitted(g *lag.Group, topics map[string]topicLeaders) {
-	committed := g.Offsets
-	for topic := range g.Subscribed() {
+	committed, used := g.Offsets, g.Subscribed()
+	for _, o := range committed {
+		used[o.Topic] = true
+	}
+	for topic := range used {
 		for n := range topics[topic].leaders {
 			o := lag.Offset{Topic: topic, Partition: int32(n)}
 			if _, found := slices.BinarySearchFunc(committed, o, lag.CompareOffsets); !found {

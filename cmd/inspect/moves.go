@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/human"
@@ -14,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/history"
 )
 
 // Move is a partition with a running reassignment.
@@ -66,9 +66,7 @@ func (c *Cluster) Moves(ctx context.Context, moment string) (r Result[[]Move], _
 
 // StartsMove reports whether a change from the history sets the adding or removing replicas of a partition. For a
 // running move, the newest such change is its start.
-func StartsMove(c *quorumv1.HistoryChange) bool {
-	return c.GetKind() == "partition" && (strings.Contains(c.GetText(), " adding [") || strings.Contains(c.GetText(), " removing ["))
-}
+func StartsMove(c *quorumv1.HistoryChange) bool { return c.GetCode() == history.CodeMoving }
 
 func (c *Cluster) addReasons(ctx context.Context, img *fsm.Image, moves []Move) error {
 	brokers := map[int32]bool{}

@@ -47,6 +47,18 @@ type Certificate struct {
 	ReloadError string `json:"reload_error,omitempty"`
 }
 
+// Finding describes a certificate that is not [CertificateValid], as doctor does.
+func (c Certificate) Finding() *Finding {
+	holder := fmt.Sprint(c.Role, " ", c.ID)
+	switch c.State {
+	case CertificateExpired:
+		return expiredProblem(holder, c.Listener, c.Expires)
+	case CertificateNotReloaded:
+		return reloadNote(holder, c.ReloadError)
+	}
+	return expiryNote(holder, c.Expires, c.Expires)
+}
+
 // The states of a [Certificate].
 const (
 	CertificateValid       = "valid"

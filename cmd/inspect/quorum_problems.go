@@ -38,6 +38,11 @@ func (s *Quorum) diagnose() {
 		list = append(list, s.withoutMetadata()...)
 	}
 	s.Problems = byCause(list)
+	for _, p := range s.Problems {
+		if s.ActiveID < 0 {
+			p.Level, p.Everything = finding.LevelFailure, true
+		}
+	}
 	s.Healthy = !slices.ContainsFunc(s.Problems, func(p *Finding) bool { return !p.Latent })
 }
 

@@ -121,8 +121,10 @@ func (s Quorum) silentVoter(known *Node, v Voter, majority bool) *Finding {
 	case localFix.Fix == "" && n.State == unreachable && known.member(v).GetHealthy():
 		return finding.New(finding.Address, next("check the network from this machine, and advertised.listeners of that node"),
 			"%s follows the active controller, but does not answer this command at %s", n.name(), n.Address)
+	case s.local.Exits[v.ID] != "":
+		return finding.New(finding.NodeDown, fix, "%s has exited: %s", n.name(), s.local.Exits[v.ID])
 	case localFix.Fix != "" || !majority:
-		return cmp.Or(s.local.certificateExit(n.name(), v.ID), s.wrongID(n), finding.New(finding.NodeDown, fix, "%s does not answer", n.name()))
+		return cmp.Or(s.wrongID(n), finding.New(finding.NodeDown, fix, "%s does not answer", n.name()))
 	}
 	fix.Fix += fmt.Sprintf("; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, replaceAdvice(v, n).Fix)
 	return cmp.Or(s.wrongID(n), finding.New(finding.NodeDown, fix, "%s does not answer (%s): %s", n.name(), address, cmp.Or(n.Trouble, "no node with this id was found")))

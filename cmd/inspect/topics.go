@@ -63,13 +63,13 @@ type ListedTopic struct {
 	Leaderless      int    `json:"leaderless"`
 	// SizeBytes is the size of one copy of the topic. It is nil unless the size of every partition is known.
 	SizeBytes *int64 `json:"size_bytes"`
-	// DiskBytes is the size of all replicas whose brokers have responded.
+	// DiskBytes is the size of all replicas. It is nil unless each of them is known.
 	DiskBytes *int64 `json:"disk_bytes"`
 }
 
 // Listed summarises the topic.
 func (t Topic) Listed() ListedTopic {
-	s := ListedTopic{Name: t.Name, ID: t.ID, Partitions: len(t.Partitions)}
+	s, complete := ListedTopic{Name: t.Name, ID: t.ID, Partitions: len(t.Partitions)}, true
 	for _, p := range t.Partitions {
 		s.Replicas = max(s.Replicas, len(p.Replicas)-len(p.adding)) // partitions can differ
 		if state := (fsm.Partition{Replicas: p.Replicas, ISR: p.ISR, Adding: p.adding}); state.UnderReplicated() {
@@ -80,11 +80,14 @@ func (t Topic) Listed() ListedTopic {
 		}
 		s.SizeBytes = Plus(s.SizeBytes, p.SizeBytes)
 		for _, log := range p.Logs {
-			s.DiskBytes = Plus(s.DiskBytes, log.SizeBytes)
+			s.DiskBytes, complete = Plus(s.DiskBytes, log.SizeBytes), complete && log.SizeBytes != nil
 		}
 	}
 	if slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.SizeBytes == nil }) {
 		s.SizeBytes = nil
+	}
+	if !complete {
+		s.DiskBytes = nil
 	}
 	return s
 }

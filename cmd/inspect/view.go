@@ -72,6 +72,8 @@ type View struct {
 	diagnosis *Diagnosis
 	// old is the image that the quorum sent last for a moment outside the timeline.
 	old *fsm.Image
+	// groups are the notes of the latest sample of all groups.
+	groups []*Finding
 }
 
 // View returns a new View. Call [View.Run] to start it.

@@ -1,14 +1,13 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"reflect"
 	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
-	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -34,17 +33,18 @@ type Diagnosis struct {
 	// on its way.
 	Stale bool `json:"stale"`
 
-	// faults are for an explanation. situation is what the View showed at the start.
-	faults    []explain.Fault
+	// situation is what the View showed at the start.
 	situation situation
 }
 
 // situation is the part of a View that makes a diagnosis stale when it changes.
 type situation struct {
-	state    ViewState
-	node     int32
-	level    finding.Level
-	headline string
+	state ViewState
+	node  int32
+	// inactive has the brokers that are not active, and harm the kinds of unhealthy partitions.
+	inactive  string
+	harm      [3]bool
+	confirmed bool
 }
 
 // situation also returns the newest image, which may be nil.
@@ -55,8 +55,13 @@ func (v *View) situation() (situation, *fsm.Image) {
 	if t == nil {
 		return s, nil
 	}
-	verdict := t.Now().Verdict()
-	s.level, s.headline = verdict.Level, verdict.Headline
+	for b := range t.Image().Brokers() {
+		if !b.Active() {
+			s.inactive += fmt.Sprintln(b.ID, b.Epoch, b.Fenced, b.HeldFenced())
+		}
+	}
+	n := t.Now().Summary()
+	s.harm, s.confirmed = [3]bool{n.Leaderless > 0, n.BelowMinISR > 0, n.UnderReplicated > 0}, t.Image().Confirmed()
 	return s, t.Image()
 }
 
@@ -92,7 +97,7 @@ func (v *View) diagnose(ctx context.Context) {
 		}
 		before, img := v.situation()
 		limited, cancel := context.WithTimeout(ctx, v.cluster.cfg.Timeout)
-		d, err := v.cluster.examine(limited, img)
+		d, err := v.cluster.examine(limited, img, v.groupNotes)
 		cancel()
 		if err != nil || ctx.Err() != nil {
 			return // examine fails only without the addresses of a quorum, and Run has checked those
@@ -113,15 +118,14 @@ func (v *View) diagnose(ctx context.Context) {
 	}
 }
 
-// Explain is like [Cluster.Explain], but works from memory and ignores q.Moment. For a live moment it adds the faults of
+// Explain is like [Cluster.Explain], but works from memory and ignores q.Moment. For a live moment it adds the findings of
 // the latest diagnosis.
 func (v *View) Explain(m *past.Moment, q Question) ([]explain.Explanation, error) {
-	facts := explain.Facts{Image: m.Image}
-	if m.Live {
-		if d := v.Doctor(); d != nil && !d.Stale {
-			facts.Faults = d.faults
-		}
+	var brokers []int32
+	for b := range m.Image.Brokers() {
+		brokers = append(brokers, b.ID)
 	}
+	facts := v.Facts(m, brokers...)
 	if q.Broker != nil {
 		facts.Fencings = eventsOf(m, past.Broker(*q.Broker), 1)
 		return []explain.Explanation{explain.Broker(facts, *q.Broker)}, nil
@@ -139,14 +143,6 @@ func (v *View) Explain(m *past.Moment, q Question) ([]explain.Explanation, error
 		subject = past.Partition(q.Topic, *q.Partition)
 	}
 	facts.Events = eventsOf(m, subject, int(topic.NumPartitions())+2) // with the topic itself and its configs
-	for b := range m.Image.Brokers() {
-		if b.Fenced {
-			facts.Fencings = append(facts.Fencings, eventsOf(m, past.Broker(b.ID), 1)...)
-		}
-	}
-	slices.SortFunc(facts.Fencings, func(a, b *quorumv1.HistoryEvent) int {
-		return cmp.Compare(a.GetMetadataOffset(), b.GetMetadataOffset())
-	})
 	return explainPartitions(facts, topic, q.Partition)
 }
 

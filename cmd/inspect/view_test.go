@@ -178,10 +178,10 @@ func TestViewAgreesWithTheCommands(t *testing.T) {
 			}
 		}
 		verdict := past.Verdict{
-			Level: finding.LevelWarning, Headline: "Broker 3 is down.", Command: "skiff explain broker 3",
+			Level: finding.LevelWarning, Headline: "Broker 3 is down.", Command: strings.Fields("skiff explain broker 3"),
 			Detail: "6 partitions have 2 of 3 replicas in sync. All of them accept writes.",
 		}
-		if now.Verdict() != verdict {
+		if !reflect.DeepEqual(now.Verdict(), verdict) {
 			t.Errorf("the verdict is %+v", now.Verdict())
 		}
 		time.Sleep(15 * time.Second) // until the other nodes have reached the restarted one
@@ -369,7 +369,7 @@ func TestViewExaminesOnlyWhileACallerAsks(t *testing.T) {
 			t.Errorf("%d probes in a minute without a caller, or the old diagnosis is not stale", n)
 		}
 		c.CreateTopic("orders", 1, 1, nil)
-		if d, err := v.cluster.examine(t.Context(), empty.Image); err != nil || !strings.Contains(d.text(), "0 of 0 partitions") {
+		if d, err := v.cluster.examine(t.Context(), empty.Image, nil); err != nil || !strings.Contains(d.text(), "0 of 0 partitions") {
 			t.Errorf("the diagnosis has read the metadata again: %v, %v", d, err)
 		}
 	})

@@ -128,17 +128,22 @@ func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.His
 	return list
 }
 
+// The codes of changes. With CodeMoving, the adding or removing replicas of a partition have changed.
+const CodeRegistered, CodeFenced, CodeMoving = "registered", "fenced", "moving"
+
 func brokerChange(b fsm.BrokerDelta) *quorumv1.HistoryChange {
 	c := &quorumv1.HistoryChange{Kind: "broker", Subject: fmt.Sprint(b.ID), Before: formatBroker(b.Old), After: formatBroker(b.New)}
 	switch {
 	case b.Old == nil:
-		c.Text = fmt.Sprintf("broker %d registered, %s", b.ID, c.GetAfter())
+		c.Code, c.Text = CodeRegistered, fmt.Sprintf("broker %d registered, %s", b.ID, c.GetAfter())
 	case b.New == nil:
 		c.Text = fmt.Sprintf("broker %d was unregistered", b.ID)
 	case b.Old.Epoch != b.New.Epoch:
-		c.Text = fmt.Sprintf("broker %d registered again, %s", b.ID, c.GetAfter())
+		c.Code, c.Text = CodeRegistered, fmt.Sprintf("broker %d registered again, %s", b.ID, c.GetAfter())
+	case b.Old.Fenced && !b.New.Fenced:
+		c.Text = fmt.Sprintf("broker %d was unfenced", b.ID)
 	case b.Old.Fenced != b.New.Fenced:
-		c.Text = fmt.Sprintf("broker %d was %s", b.ID, map[bool]string{true: "fenced", false: "unfenced"}[b.New.Fenced])
+		c.Code, c.Text = CodeFenced, fmt.Sprintf("broker %d was fenced", b.ID)
 		if b.New.HeldFenced() {
 			c.Text += " by an operator"
 		}
@@ -253,6 +258,9 @@ func PartitionChange(topic string, p fsm.PartitionDelta) *quorumv1.HistoryChange
 		c.Text = c.GetSubject() + " was deleted"
 	default:
 		c.Text = c.GetSubject() + ": " + formatPartitionChange(p.Old, p.New)
+		if !slices.Equal(p.Old.Adding, p.New.Adding) || !slices.Equal(p.Old.Removing, p.New.Removing) {
+			c.Code = CodeMoving
+		}
 	}
 	return c
 }

@@ -15,7 +15,7 @@ func TestScreenshotsOfAFailover(t *testing.T) {
 	b := newTab(t, s.Console())
 	run(b, chromedp.EmulateViewport(wide, 840))
 	b.open("/")
-	b.awaitText(".verdict", "Everything works")
+	b.awaitText(".verdict", "works")
 
 	controller := s.ActiveController()
 	s.Kill(controller)
@@ -23,7 +23,7 @@ func TestScreenshotsOfAFailover(t *testing.T) {
 	b.awaitText(".verdict", "roker 2 is down")
 	s.Restart(controller)
 	s.Restart("b2")
-	b.awaitText(".verdict", "Everything works")
+	b.awaitText(".verdict", "works")
 
 	s.Kill("b4")
 	b.awaitText(".verdict", "Broker 4 is down", "2 of 3 replicas in sync", "skiff node restart b4")

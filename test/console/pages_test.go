@@ -68,7 +68,7 @@ func TestEveryPageIsReadableInBothColoursAndWidths(t *testing.T) {
 	s.plantOddities()
 	b := newTab(t, s.Console())
 	b.open("/")
-	b.awaitText(".verdict", "Everything works")
+	b.awaitText(".verdict", "works") // after some time, doctor has a note on the idle consumers
 	healthy := s.AwaitAgreement(patience).MetadataOffset
 	s.Kill("b4")
 	b.awaitText(".verdict", "Broker 4 is down")

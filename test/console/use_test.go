@@ -41,7 +41,7 @@ func TestEverydayQuestionsAreAnsweredWithoutAMouse(t *testing.T) {
 	s.join("billing")
 	b := newTab(t, s.Console())
 	b.open("/")
-	b.awaitText(".verdict", "Everything works")
+	b.awaitText(".verdict", "works") // after some time, doctor has a note on the idle consumers
 	beforeFault := time.Now().UTC()
 	s.Kill("b4")
 	b.awaitText(".verdict", "Broker 4 is down", "skiff node restart b4")

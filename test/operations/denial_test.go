@@ -87,7 +87,7 @@ func TestDoctorNamesTheCertificateThatKeepsABrokerOut(t *testing.T) {
 		awaitCause(t, c, "", "")
 	}
 	undo := restartWithFiles(t, c, "b1", foreign)
-	awaitCause(t, c, "certificate", "signed by unknown authority")
+	awaitCause(t, c, "node_down", "signed by unknown authority")
 	undo()
 	awaitCause(t, c, "", "")
 }

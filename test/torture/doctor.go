@@ -192,7 +192,7 @@ func (e *examiner) failures() []*incident {
 // doctor returns a function that runs `skiff doctor`. It does not pass the cluster's directory, because `skiff up` would
 // tell doctor the fault.
 func (s *stage) doctor(binary string, secure bool) func(context.Context) diagnosis {
-	args := []string{"doctor", "-o", "json", "--controllers", strings.Join(s.cluster.Controllers(), ",")}
+	args := []string{"--controllers", strings.Join(s.cluster.Controllers(), ",")}
 	if secure {
 		dir, path := s.cluster.Secrets().PKI(), filepath.Join(s.cluster.Dir(), monitor+".properties")
 		s.skiff("pki", "--out", string(dir), "create", "--clients", monitor)
@@ -201,6 +201,7 @@ func (s *stage) doctor(binary string, secure bool) func(context.Context) diagnos
 			dir.Path(monitor, pki.KeystoreFile), dir.Path(monitor, pki.CAFile)), 0o600))
 		args = append(args, "--command-config", path)
 	}
+	s.toolFlags, args = args, append([]string{"doctor", "-o", "json"}, args...)
 	return func(ctx context.Context) diagnosis {
 		d, cmd := diagnosis{began: time.Now()}, exec.CommandContext(ctx, binary, args...)
 		var stdout, stderr bytes.Buffer

@@ -53,6 +53,9 @@ func TestDoctorNamesWhatMakesAClientFail(t *testing.T) {
 		all.Go(func() {
 			t.Run(fmt.Sprint("cluster", i), func(t *testing.T) {
 				play(t, o, func(s *stage) {
+					if *hold > 0 {
+						s.viewer = startViewer(t, s.toolFlags)
+					}
 					for one := range todo {
 						s.hold(one, *hold)
 					}

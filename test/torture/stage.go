@@ -13,6 +13,9 @@ type stage struct {
 	examiner *examiner
 	// transactions is nil without Options.Transactions.
 	transactions *transactional
+	// toolFlags name the cluster for doctor. viewer is nil unless a script compares the views.
+	toolFlags []string
+	viewer    *viewer
 }
 
 // must fails the test if the script itself cannot continue.
@@ -40,6 +43,13 @@ func (s *stage) hold(o outage, d time.Duration) {
 	repair := o.inject(s)
 	if err := s.examiner.awaitDiagnosis(ctx, d); err != nil {
 		s.t.Errorf("%s: %v\n%s", o.name, err, s.examiner.diagnose(ctx).output)
+	}
+	if s.viewer != nil {
+		if v, err := s.viewer.awaitAgreement(ctx, victimID); err != nil {
+			s.t.Errorf("%s: %v", o.name, err)
+		} else {
+			s.t.Logf("%s: all views agree: %+v", o.name, v.page.Verdict)
+		}
 	}
 	s.examiner.update(func(i *incident) { i.held = false })
 	repair()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -25,6 +26,8 @@ type Explanation struct {
 	Because []string `json:"because"`
 	// Needs lists the events or commands that would fix the problems.
 	Needs []string `json:"needs"`
+	// Findings are those of doctor that concern the subject. Because and Needs begin with the problems among them.
+	Findings []*finding.Finding `json:"findings,omitempty"`
 	// Story lists the related changes from the history, oldest first.
 	Story []string `json:"story"`
 	// MayElectPreferred is true if the preferred replica of a partition does not lead, and could.
@@ -37,7 +40,9 @@ func (e *Explanation) because(format string, args ...any) {
 }
 
 func (e *Explanation) needs(format string, args ...any) {
-	e.Needs = append(e.Needs, fmt.Sprintf(format, args...))
+	if need := fmt.Sprintf(format, args...); need != "" && !slices.Contains(e.Needs, need) {
+		e.Needs = append(e.Needs, need)
+	}
 }
 
 // Facts is the input of an explanation.
@@ -51,23 +56,16 @@ type Facts struct {
 	// Live is what the active controller holds in memory about the subject. It is nil for a moment in the past, or if no
 	// controller is active.
 	Live *controllerv1.DiagnoseResponse
-	// Faults is empty whenever Live would be nil.
-	Faults []Fault
+	// Findings are those of doctor, problems first. There are none for a moment in the past.
+	Findings []*finding.Finding
 }
 
-// Fault is a cause that `skiff doctor` reports, and that the metadata does not show.
-type Fault struct {
-	Cause, Fix string
-	// Broker has the fault. If it is in the link to another broker, that is Leader; otherwise Leader is -1.
-	Broker, Leader int32
-}
-
-// faults adds the faults that match, each cause once.
-func (e *Explanation) faults(f Facts, match func(Fault) bool) {
-	for _, fault := range f.Faults {
-		if match(fault) && !slices.Contains(e.Because, fault.Cause) {
-			e.because("%s", fault.Cause)
-			e.needs("%s", fault.Fix)
+// Prepend puts findings before the other causes. Notes leave the subject healthy.
+func (e *Explanation) Prepend(list []*finding.Finding) {
+	e.Findings = slices.Concat(list, e.Findings)
+	for _, f := range slices.Backward(list) {
+		if f.IsProblem() {
+			e.Healthy, e.Because, e.Needs = false, slices.Insert(e.Because, 0, f.Cause), slices.Insert(e.Needs, 0, f.Fix)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (c *cluster) fold(why string, records ...*metadatav1.Record) {
 		if b.Old != nil && b.Old.Fenced != b.New.Fenced {
 			text = "broker " + fmt.Sprint(b.ID) + map[bool]string{true: " was fenced", false: " was unfenced"}[b.New.Fenced]
 		}
-		event.Changes = append(event.Changes, &quorumv1.HistoryChange{Kind: "broker", Subject: fmt.Sprint(b.ID), Text: text})
+		event.Changes = append(event.Changes, &quorumv1.HistoryChange{Kind: "broker", Subject: fmt.Sprint(b.ID), Text: text, Code: text[strings.LastIndex(text, " ")+1:]})
 	}
 	for _, t := range d.Topics {
 		for _, p := range t.Partitions {
@@ -141,10 +141,10 @@ func TestAFencedBrokerAndItsPartition(t *testing.T) {
 	c.fence(1, true, "broker 1 sent no heartbeat for 3.1 s",
 		change(func(p *metadatav1.PartitionChange) { p.Isr, p.Leader = idList(2, 3), proto.Int32(2) }))
 	want(t, Broker(c.f, 1), false, []string{"sent no heartbeat for 3.1 s"},
-		[]string{"send heartbeats with broker epoch 1", "applied the metadata up to offset 1"})
+		[]string{"start it"})
 	e := c.partition()
-	want(t, e, false, []string{"replica 1 is not in the ISR: broker 1 was fenced at metadata offset 11: broker 1 sent no heartbeat for 3.1 s", "leader 2 is not the preferred leader 1"},
-		[]string{"replica 1 must be in the ISR before it can lead"})
+	want(t, e, false, []string{"replica 1 is not in the ISR: broker 1 was fenced at 1970-01-01T00:16:50.000Z: broker 1 sent no heartbeat for 3.1 s", "leader 2 is not the preferred leader 1"},
+		[]string{"start it", "replica 1 must be in the ISR before it can lead"})
 	last := e.Story[len(e.Story)-1]
 	if !strings.Contains(last, "at 11, controller epoch 14: leader 2") || !strings.HasSuffix(last, "because broker 1 sent no heartbeat for 3.1 s") {
 		t.Errorf("story %q", last)
@@ -163,7 +163,7 @@ func TestALeaderlessPartition(t *testing.T) {
 	c.fence(1, true, "its session ended", change(loseLastMember))
 	want(t, c.partition(), false,
 		[]string{"only replicas [1] can lead without losing records"},
-		[]string{"broker 1 must come back: broker 1 was fenced at metadata offset 12: its session ended", "the longest log of brokers [2 3]"})
+		[]string{"broker 1 must come back: broker 1 was fenced at 1970-01-01T00:16:51.000Z: its session ended", "the longest log of brokers [2 3]"})
 	c.f.Live = &controllerv1.DiagnoseResponse{Leaderless: []*controllerv1.LeaderlessPartition{{
 		Logs: []*controllerv1.ReplicaReport{{BrokerId: 3, LogEndOffset: 2000}}, ElectionInMs: proto.Int64(90_000),
 	}}}
@@ -181,7 +181,7 @@ func TestAStuckReassignment(t *testing.T) {
 	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: it is copying from leader 1, or waiting for its turn"},
 		[]string{"replica 4 must catch up", "reassign cancel orders-0"})
 	c.fence(4, true, "it was killed")
-	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: broker 4 was fenced at metadata offset 12: it was killed"},
+	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: broker 4 was fenced at 1970-01-01T00:16:51.000Z: it was killed"},
 		[]string{"broker 4 must come back", "reassign cancel orders-0"})
 }
 
@@ -236,7 +236,7 @@ func TestAnImbalancedLeader(t *testing.T) {
 
 func TestAnUnregisteredBroker(t *testing.T) {
 	c := newCluster(t)
-	want(t, Broker(c.f, 9), false, []string{"no broker has registered with this id"}, []string{"node.id=9"})
+	want(t, Broker(c.f, 9), false, []string{"broker 9 is not registered"}, []string{"node.id=9"})
 }
 
 // The broker would be refused with an empty disk. The explanation must name the command that accepts the loss.
@@ -246,7 +246,7 @@ func TestABrokerThatAloneHasRecords(t *testing.T) {
 	c.fence(1, true, "its session ended", change(loseLastMember))
 	want(t, Broker(c.f, 1), false,
 		[]string{"its session ended", "broker 1 has the only complete copy of 1 partition, including orders-0"},
-		[]string{"send heartbeats", "applied the metadata", "accept the loss with `skiff broker unregister 1 --keep-certificate`"})
+		[]string{"start it", "accept the loss with `skiff broker unregister 1 --keep-certificate`"})
 }
 
 func TestConflictsBetweenBrokers(t *testing.T) {

@@ -22,17 +22,13 @@ func (c *cluster) hold(id int32, h metadatav1.BrokerHold, fenced *bool, why stri
 func TestABrokerThatIsHeldFenced(t *testing.T) {
 	c := newCluster(t)
 	c.hold(4, metadatav1.BrokerHold_BROKER_HOLD_FENCED, proto.Bool(true), "broker 4 was fenced by request")
-	want(t, Broker(c.f, 4), false,
-		[]string{"an operator keeps it fenced; it was fenced at metadata offset 11 (1970-01-01T00:16:50.000Z): broker 4 was fenced by request"},
-		[]string{"skiff broker resume 4"})
-	c.f.Fencings = nil
-	want(t, Broker(c.f, 4), false, []string{"an operator keeps it fenced"}, []string{"skiff broker resume 4"})
+	want(t, Broker(c.f, 4), false, []string{"an operator has fenced broker 4"}, []string{"skiff broker resume 4"})
 }
 
 func TestABrokerThatIsDrained(t *testing.T) {
 	c := newCluster(t)
 	c.hold(4, metadatav1.BrokerHold_BROKER_HOLD_DRAINED, nil, "broker 4 was drained by request")
-	want(t, Broker(c.f, 4), false, []string{"an operator drained it: it gets no new replicas"}, []string{"skiff broker resume 4 ends the drain"})
+	want(t, Broker(c.f, 4), false, []string{"an operator has drained broker 4: it gets no new replicas"}, []string{"skiff broker resume 4"})
 }
 
 // A broker that lost all its directories must be restarted.
@@ -41,7 +37,7 @@ func TestABrokerWithoutDirectories(t *testing.T) {
 	c.fence(4, true, "all log directories of broker 4 failed")
 	c.f.Fencings[len(c.f.Fencings)-1].Reason.Code = directoryFailed
 	want(t, Broker(c.f, 4), false, []string{"all log directories of broker 4 failed"},
-		[]string{"send heartbeats", "applied the metadata", "restart it with a working one", "skiff broker remove 4"})
+		[]string{"restart it with a working log directory", "skiff broker remove 4"})
 }
 
 func TestAPartitionThatADrainedBrokerDoesNotLead(t *testing.T) {

@@ -80,7 +80,7 @@ func (e *Explanation) leaderless(f Facts, number int32, p fsm.Partition) {
 		e.because("%s", log)
 	}
 	for _, id := range el.Brokers {
-		e.needs("broker %d must come back: %s", id, whyReplicaUnavailable(f, p, id))
+		e.needs("broker %d must come back: %s", id, f.OfReplica(p, id).Recorded)
 	}
 	if el.GiveUp != "" {
 		e.needs("or %s", el.GiveUp)

@@ -16,7 +16,7 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 	subject := fmt.Sprintf("%s-%d", topic.Name(), number)
 	e := Explanation{Subject: subject, Healthy: true, Because: []string{}, Needs: []string{}, Story: story(f.Events, "partition", subject)}
 	e.State = fmt.Sprintf("leader %s (leader epoch %d), ISR %v of replicas %v", formatLeader(p.Leader), p.LeaderEpoch, p.ISR, p.Replicas)
-	e.faults(f, func(fault Fault) bool { return fault.affects(p) })
+	e.Prepend(f.AboutPartition(topic.Name(), number, p))
 	switch {
 	case p.AwaitingInventory:
 		e.awaiting(f, p)
@@ -39,16 +39,6 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 	return e
 }
 
-// affects reports whether the fault is in a broker of the partition, or in a link to its leader.
-func (f Fault) affects(p fsm.Partition) bool {
-	return slices.Contains(p.Replicas, f.Broker) && (f.Leader == noLeader || f.Leader == p.Leader)
-}
-
-// blocked reports whether a fault keeps a replica from copying.
-func blocked(f Facts, p fsm.Partition, replica int32) bool {
-	return slices.ContainsFunc(f.Faults, func(fault Fault) bool { return fault.affects(p) && fault.Broker == replica })
-}
-
 func formatLeader(id int32) string {
 	if id == noLeader {
 		return "none"
@@ -59,8 +49,8 @@ func formatLeader(id int32) string {
 func (e *Explanation) awaiting(f Facts, p fsm.Partition) {
 	e.because("after a restore or an undelete, it has no leader until replicas %v have reported their logs", p.Replicas)
 	for _, id := range p.Replicas {
-		if why := whyUnavailable(f, id); why != "" {
-			e.needs("broker %d must report: %s", id, why)
+		if !f.Running(id) {
+			e.needs("broker %d must report: %s", id, f.OfBroker(id).Recorded)
 		}
 	}
 	e.needs("or elect a leader without the missing brokers: check skiff quorum awaiting, then run skiff elect --awaiting %s", e.Subject)
@@ -98,20 +88,9 @@ func (e *Explanation) underReplicated(f Facts, p fsm.Partition) {
 		if slices.Contains(p.ISR, id) || slices.Contains(told, id) {
 			continue
 		}
-		if why := whyUnavailable(f, id); why != "" {
-			e.because("replica %d is not in the ISR: %s", id, why)
-			continue
-		}
-		if blocked(f, p, id) {
-			e.because("replica %d is not in the ISR because of that; it rejoins automatically after the repair", id)
-			continue
-		}
-		if b, ok := f.Image.Broker(id); ok && b.Unwritable(p.DirectoryOf(id)) {
-			e.because("replica %d is not in the ISR: its disk is full or hangs; it rejoins automatically after the repair", id)
-			continue
-		}
-		e.because("replica %d is not in the ISR: its broker is alive, but it has not caught up with the leader", id)
-		e.needs("replica %d must catch up with leader %s; it then rejoins the ISR automatically", id, formatLeader(p.Leader))
+		s := f.OfReplica(p, id)
+		e.because("replica %d is not in the ISR: %s", id, s.Recorded)
+		e.needs("%s", s.Fix)
 	}
 }
 
@@ -127,42 +106,12 @@ func (e *Explanation) imbalanced(f Facts, p fsm.Partition) {
 		e.needs("an operator has drained broker %d; run skiff broker resume %d to let it lead again", preferred, preferred)
 	case !slices.Contains(p.ISR, preferred):
 		e.needs("replica %d must be in the ISR before it can lead", preferred)
-	case blocked(f, p, preferred):
+	case f.blocker(p, preferred) != nil:
 		e.needs("replica %d should lead only after the fault of its broker is repaired", preferred)
 	default:
 		e.MayElectPreferred = true
 		e.needs("replica %d is in the ISR and can lead: wait for the automatic rebalance, or run skiff elect --preferred", preferred)
 	}
-}
-
-// whyUnavailable explains why a broker cannot be in an ISR. It returns "" if it can.
-func whyUnavailable(f Facts, id int32) string {
-	b, ok := f.Image.Broker(id)
-	switch {
-	case !ok:
-		return fmt.Sprintf("broker %d is not registered", id)
-	case b.Epoch == voidEpoch:
-		return fmt.Sprintf("broker %d has not registered since the metadata was restored", id)
-	case b.HeldFenced():
-		return fmt.Sprintf("an operator has fenced broker %d; run skiff broker resume %d to unfence it", id, id)
-	case b.Fenced:
-		if last := lastFencing(f.Fencings, id); last != nil {
-			return fmt.Sprintf("broker %d was fenced at metadata offset %d: %s", id, last.GetMetadataOffset(), orUnknown(Reason(last)))
-		}
-		return fmt.Sprintf("broker %d is fenced", id)
-	case b.InControlledShutdown:
-		return fmt.Sprintf("broker %d is shutting down", id)
-	}
-	return ""
-}
-
-// whyReplicaUnavailable is like whyUnavailable, and also checks the replica's log directory.
-func whyReplicaUnavailable(f Facts, p fsm.Partition, id int32) string {
-	why := whyUnavailable(f, id)
-	if b, ok := f.Image.Broker(id); ok && why == "" && !b.Online(p.DirectoryOf(id)) {
-		return fmt.Sprintf("its log directory %s on broker %d is offline", p.DirectoryOf(id), id)
-	}
-	return why
 }
 
 // alive returns the replicas that are on an active broker and in an online directory.

@@ -20,15 +20,7 @@ func Waits(f Facts, p fsm.Partition) []string {
 		waits = append(waits, "a leader to copy from")
 	}
 	for _, id := range awaited(p) {
-		if why := whyUnavailable(f, id); why != "" {
-			waits = append(waits, fmt.Sprintf("replica %d: %s", id, why))
-		} else if blocked(f, p, id) {
-			waits = append(waits, fmt.Sprintf("replica %d: it cannot copy from leader %s", id, formatLeader(p.Leader)))
-		} else if slices.Contains(p.Adding, id) && p.Leader != noLeader {
-			waits = append(waits, Copying(id, p.Leader))
-		} else {
-			waits = append(waits, fmt.Sprintf("replica %d: its broker is alive, but has not caught up with leader %s", id, formatLeader(p.Leader)))
-		}
+		waits = append(waits, fmt.Sprintf("replica %d: %s", id, f.OfReplica(p, id).Recorded))
 	}
 	if p.Recovering {
 		waits = append(waits, "the leader to recover from an unclean election")
@@ -36,9 +28,11 @@ func Waits(f Facts, p fsm.Partition) []string {
 	return waits
 }
 
-// Copying is the element of [Waits] for a new replica without a fault. The metadata does not show which copies run.
+const copying = "it is copying from leader %d, or waiting for its turn"
+
+// Copying is the element of [Waits] for a new replica without a fault.
 func Copying(replica, leader int32) string {
-	return fmt.Sprintf("replica %d: it is copying from leader %d, or waiting for its turn", replica, leader)
+	return fmt.Sprintf("replica %d: "+copying, replica, leader)
 }
 
 func moving(p fsm.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }
@@ -78,7 +72,7 @@ func (e *Explanation) reassigned(f Facts, p fsm.Partition) {
 		e.because("the reassignment waits for %s", wait)
 	}
 	for _, id := range awaited(p) {
-		if whyUnavailable(f, id) == "" {
+		if f.Running(id) {
 			e.needs("replica %d must catch up and join the ISR; this happens automatically", id)
 		} else {
 			e.needs("broker %d must come back so that replica %d can catch up; see skiff explain broker %d", id, id, id)

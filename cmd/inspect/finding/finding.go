@@ -63,8 +63,10 @@ const (
 	LevelFailure Level = "failure"
 )
 
-// Subject is what a finding is about. It is empty for the quorum and the cluster.
+// Subject is what a finding is about. It may be empty.
 type Subject struct {
+	// Everything is set if no broker or partition is known to work, for example without an active controller.
+	Everything bool `json:"everything,omitempty"`
 	// For a link, Brokers are the follower, the leader and any further followers.
 	Brokers []int32 `json:"brokers,omitempty"`
 	// Topic stands for all its partitions. Partitions has names such as orders-0.
@@ -80,6 +82,8 @@ type Finding struct {
 	Subject
 	Cause string `json:"cause"`
 	advice.Step
+	// Blocks is set for the fault of a broker or a link, which can keep replicas from working.
+	Blocks bool `json:"-"`
 	// Latent is set if the quorum works in full despite the problem, so that a rolling restart may go on.
 	Latent bool `json:"-"`
 	// DiskGone is set if a voter's directory is known to be lost.
@@ -98,6 +102,11 @@ func Note(kind Kind, next advice.Step, format string, args ...any) *Finding {
 
 // IsProblem reports whether f is more than a note.
 func (f *Finding) IsProblem() bool { return f.Level == LevelWarning || f.Level == LevelFailure }
+
+// NeedsAttention reports whether f forbids saying that all is well: it is a problem, or clients may be affected.
+func (f *Finding) NeedsAttention() bool {
+	return f.IsProblem() || f.Level == LevelNote && slices.Contains([]Kind{Refusal, Transaction, Group, Unchecked}, f.Kind)
+}
 
 // String returns the cause and the next step.
 func (f *Finding) String() string { return strings.TrimSuffix(f.Cause+"; "+f.Fix, "; ") }

@@ -7,15 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/inspect/finding"
 )
 
 // lateAfter is the wait of a record that makes a group stuck or slow. It is longer than the commit interval of Kafka
 // Streams, 30 s. It is also the default session timeout, so a member that has crashed is gone by then.
 const lateAfter = 45 * time.Second
 
-// stuckMembersMax is the number of stuck members that get a finding of their own.
+// stuckMembersMax is the number of stuck members that get a symptom of their own.
 const stuckMembersMax = 3
 
 // Condition is the result of a diagnosis in a word or two.
@@ -33,7 +35,9 @@ const (
 	WithoutMembers Condition = "without members"
 	// OutOfRange means that a committed offset is outside its partition's log.
 	OutOfRange Condition = "out of range"
-	// Unknown is the condition of a group that could not be read.
+	// WithoutCommits means that partitions with records have no committed offset.
+	WithoutCommits Condition = "without commits"
+	// Unknown means that the group or the end of a partition could not be read.
 	Unknown Condition = "unknown"
 )
 
@@ -49,22 +53,23 @@ type Diagnosis struct {
 	Needs   []string `json:"needs"`
 	// Notes are facts that need no action.
 	Notes []string `json:"notes"`
-	// Command is the first command to type, or "".
-	Command string `json:"command"`
+	// Step belongs to the first cause.
+	advice.Step
 }
 
-// finding is one cause with its next step, which may be empty.
-type finding struct {
-	condition           Condition
-	cause, fix, command string
-	harmless            bool
+// symptom is one cause with its next step, which may be empty.
+type symptom struct {
+	condition  Condition
+	cause, fix string
+	command    advice.Args
+	harmless   bool
 }
 
-// add records a finding. The first problem sets the condition. Without a problem, the first finding does.
-func (d *Diagnosis) add(f finding) {
+// add records a symptom. The first problem sets the condition. Without a problem, the first symptom does.
+func (d *Diagnosis) add(f symptom) {
 	at := len(d.Because)
 	if at == 0 || !d.Problem && !f.harmless {
-		at, d.Condition, d.Problem, d.Command = 0, f.condition, !f.harmless, f.command
+		at, d.Condition, d.Problem, d.Step = 0, f.condition, !f.harmless, advice.Step{Fix: f.fix, Command: f.command}
 	}
 	d.Because = slices.Insert(d.Because, at, f.cause)
 	if f.fix != "" && !slices.Contains(d.Needs, f.fix) {
@@ -88,6 +93,7 @@ func (g *Group) Diagnose() {
 		}
 	}
 	g.checkRanges()
+	g.checkUnknown()
 	g.addNotes()
 }
 
@@ -107,7 +113,7 @@ func (g *Group) setSeconds() {
 			g.LagSeconds = o.LagSeconds
 		}
 	}
-	if g.Lag != nil && *g.Lag > 0 && !known {
+	if (g.Lag != nil && *g.Lag > 0 || g.Omitted != Omitted{}) && !known {
 		g.LagSeconds = nil
 	}
 }
@@ -134,10 +140,10 @@ func (g *Group) checkLeaders() {
 		return
 	}
 	mark(offline, Stuck)
-	command := "skiff explain " + offline[0].Name()
-	g.Diagnosis.add(finding{
+	command := advice.Command("explain", offline[0].Name(), "")
+	g.Diagnosis.add(symptom{
 		condition: Stuck, cause: "there is no leader for " + partitionNames(offline),
-		fix: "`" + command + "` says what the partition needs", command: command,
+		fix: "`" + command.String() + "` says what the partition needs", command: command,
 	})
 }
 
@@ -149,13 +155,17 @@ func (g *Group) commitsWithoutMembers() bool {
 func (g *Group) checkEmpty() {
 	waiting := g.where((*Offset).waits)
 	if len(waiting) == 0 {
-		g.Diagnosis.add(finding{condition: WithoutMembers, cause: "no consumer is running, and no record is waiting", harmless: true})
+		cause := "no consumer is running"
+		if g.Omitted == (Omitted{}) {
+			cause += ", and no record is waiting"
+		}
+		g.Diagnosis.add(symptom{condition: WithoutMembers, cause: cause, harmless: true})
 		return
 	}
 	g.Diagnosis.Provisional = g.ProtocolType == "" && g.Trend == nil
-	g.Diagnosis.add(finding{
-		condition: WithoutMembers, cause: "no consumer is running, and the lag is " + human.Count(*g.Lag, "record"),
-		fix: "start the group's consumers; if the group is no longer used, run `" + g.Command("group delete", "") + "`",
+	g.Diagnosis.add(symptom{
+		condition: WithoutMembers, cause: "no consumer is running, and the lag is " + human.Count(*g.Lag, "record") + g.Omitted.suffix(),
+		fix: "start the group's consumers; if the group is no longer used, run `" + g.Command("group delete", "").String() + "`",
 	})
 }
 
@@ -184,43 +194,43 @@ func (g *Group) checkStuck() {
 		}
 	}
 	if len(held) > 0 {
-		g.Diagnosis.add(heldFinding(held))
+		g.Diagnosis.add(heldSymptom(held))
 	}
 	if len(unowned) > 0 {
-		g.Diagnosis.add(finding{
+		g.Diagnosis.add(symptom{
 			condition: Stuck, cause: "no member owns " + partitionNames(unowned),
 			fix: "the group's leader assigns new partitions within metadata.max.age.ms, 5 minutes by default; restart a consumer to assign them now",
 		})
 	}
 	if list := owned[""]; len(list) > 0 {
-		g.Diagnosis.add(g.stuckFinding("the application", list))
+		g.Diagnosis.add(g.stuckSymptom("the application", list))
 	}
 	stuckMembers := slices.DeleteFunc(slices.Clone(g.Members), func(m Member) bool { return owned[m.ID] == nil })
 	for i, m := range stuckMembers {
 		if i == stuckMembersMax {
-			g.Diagnosis.add(finding{condition: Stuck, cause: "the same holds for " + human.Count(len(stuckMembers)-i, "more member")})
+			g.Diagnosis.add(symptom{condition: Stuck, cause: "the same holds for " + human.Count(len(stuckMembers)-i, "more member")})
 			break
 		}
-		g.Diagnosis.add(g.stuckFinding(m.name(), owned[m.ID]))
+		g.Diagnosis.add(g.stuckSymptom(m.name(), owned[m.ID]))
 	}
 }
 
-func heldFinding(held []*Offset) finding {
-	return finding{
-		condition: Stuck, command: "skiff txn list --state Ongoing",
+func heldSymptom(held []*Offset) symptom {
+	return symptom{
+		condition: Stuck, command: advice.Args{"skiff", "txn", "list", "--state", "Ongoing"},
 		cause: fmt.Sprintf("an open transaction blocks read_committed consumers of %s; in %s it starts at offset %d", partitionNames(held), held[0].Name(), held[0].Stable),
 		fix: "the producer must commit or abort, or reach its transaction.timeout.ms; `skiff txn list --state Ongoing` shows the open transactions, " +
 			"and `skiff txn hanging " + held[0].Topic + "` those that no coordinator will end",
 	}
 }
 
-// stuckFinding describes the stuck partitions of one member. If its other partitions move, a record is the likely cause.
-func (g *Group) stuckFinding(who string, list []*Offset) finding {
+// stuckSymptom describes the stuck partitions of one member. If its other partitions move, a record is the likely cause.
+func (g *Group) stuckSymptom(who string, list []*Offset) symptom {
 	o := slices.MaxFunc(list, func(a, b *Offset) int { return cmp.Compare(a.age(), b.age()) })
 	since := slices.MaxFunc(list, func(a, b *Offset) int { return a.stillSince.Compare(b.stillSince) }).stillSince
 	still := human.Duration(g.Time.Sub(since).Round(time.Second))
-	f := finding{
-		condition: Stuck, command: fmt.Sprintf("skiff topic consume %s --partition %d --from %d -n 1", o.Topic, o.Partition, o.NextOffset()),
+	f := symptom{
+		condition: Stuck, command: advice.Command("topic consume", o.Topic, fmt.Sprintf("--partition %d --from %d -n 1", o.Partition, o.NextOffset())),
 		cause: fmt.Sprintf("%s has committed nothing for at least %s, and records wait in %s", who, still, partitionNames(list)),
 		fix:   "read the consumer's log, and restart it if it hangs",
 	}
@@ -229,7 +239,7 @@ func (g *Group) stuckFinding(who string, list []*Offset) finding {
 		f.cause = fmt.Sprintf("%s has not committed %s for at least %s, but has committed other partitions", who, partitionNames(list), still)
 		f.fix = "check whether the consumer has paused the partition or retries a record"
 	}
-	f.fix += "; `" + f.command + "` shows the next record"
+	f.fix += "; `" + f.command.String() + "` shows the next record"
 	return f
 }
 
@@ -246,7 +256,7 @@ func (g *Group) checkPace() {
 	switch {
 	case far && t.Direction == Shrinking:
 		d.Provisional = unproven
-		d.add(finding{
+		d.add(symptom{
 			condition: CatchingUp, harmless: true,
 			cause: fmt.Sprintf("%s; at that pace the lag is gone in %s", g.pace(), human.Seconds(float64(waiting)/max(t.Committed-t.Written, 0.001))),
 		})
@@ -255,10 +265,10 @@ func (g *Group) checkPace() {
 	case unproven || lasting && t.Direction == Growing:
 		command := g.Command("explain group", "")
 		d.Provisional = true
-		d.add(finding{
+		d.add(symptom{
 			condition: Behind, command: command, harmless: !slices.ContainsFunc(old, func(o *Offset) bool { return o.age() >= lateAfter }),
 			cause: "records are waiting in " + partitionNames(old),
-			fix:   "`" + command + "` watches the group, and says whether it is stuck or slow",
+			fix:   "`" + command.String() + "` watches the group, and says whether it is stuck or slow",
 		})
 	}
 }
@@ -268,7 +278,7 @@ func (g *Group) pace() string {
 }
 
 func (g *Group) addSlow() {
-	f := finding{condition: Slow, cause: g.pace(), command: g.Command("group describe", "--watch"), fix: "make the consumers faster, or add more"}
+	f := symptom{condition: Slow, cause: g.pace(), command: g.Command("group describe", "--watch"), fix: "make the consumers faster, or add more"}
 	if len(g.Members) == 0 {
 		g.Diagnosis.add(f)
 		return
@@ -289,8 +299,8 @@ func (g *Group) checkRanges() {
 	if below := g.where(func(o *Offset) bool { return o.Behind() > 0 && *o.Committed < o.Start }); len(below) > 0 {
 		mark(below, OutOfRange)
 		o := below[0]
-		g.Diagnosis.add(finding{
-			condition: OutOfRange, fix: fix + "`" + command + "`", command: command,
+		g.Diagnosis.add(symptom{
+			condition: OutOfRange, fix: fix + "`" + command.String() + "`", command: command,
 			cause: fmt.Sprintf("records of %s were deleted before the group committed them; %s starts at offset %d, and the committed offset is %d",
 				partitionNames(below), o.Name(), o.Start, *o.Committed),
 		})
@@ -298,10 +308,28 @@ func (g *Group) checkRanges() {
 	if above := g.where(func(o *Offset) bool { return o.Lag != nil && *o.Lag < 0 }); len(above) > 0 {
 		mark(above, OutOfRange)
 		o := above[0]
-		g.Diagnosis.add(finding{
-			condition: OutOfRange, fix: fix + "`" + command + "`", command: command,
+		g.Diagnosis.add(symptom{
+			condition: OutOfRange, fix: fix + "`" + command.String() + "`", command: command,
 			cause: fmt.Sprintf("the group has committed beyond the end of %s; %s ends at offset %d, and the committed offset is %d",
 				partitionNames(above), o.Name(), *o.End, *o.Committed),
+		})
+	}
+}
+
+// checkUnknown examines the partitions that have no lag. Nothing shows that they are healthy.
+func (g *Group) checkUnknown() {
+	if list := g.where(func(o *Offset) bool { return o.consumed && o.End == nil && o.Condition == "" }); len(list) > 0 {
+		mark(list, Unknown)
+		step := advice.Next("see `skiff explain %s`", list[0].Name())
+		g.Diagnosis.add(symptom{condition: Unknown, cause: "no leader has reported the offsets of " + partitionNames(list), fix: step.Fix, command: step.Command})
+	}
+	if list := g.where(func(o *Offset) bool { return o.consumed && o.Uncommitted > 0 }); len(list) > 0 {
+		mark(list, WithoutCommits)
+		g.Diagnosis.Provisional = g.Diagnosis.Provisional || len(g.Members) > 0 && g.Time.Sub(g.stateSince) < Patience
+		g.Diagnosis.add(symptom{
+			condition: WithoutCommits, command: g.Command("group describe", ""),
+			cause: "the group has committed nothing in " + partitionNames(list) + ", so it is unknown which of those records it has read",
+			fix:   "check that the consumers run and commit; without a commit, auto.offset.reset decides whether a new consumer reads all these records or none",
 		})
 	}
 }
@@ -312,8 +340,6 @@ func (g *Group) addNotes() {
 			g.Diagnosis.Notes = append(g.Diagnosis.Notes, fmt.Sprintf(format, partitionNames(list)))
 		}
 	}
-	note("the lag leaves out %s, where the group has not committed yet", func(o *Offset) bool { return o.Committed == nil && o.Member != nil && o.End != nil && *o.End > 0 })
-	note("the lag leaves out %s, because no leader has reported the end offset", func(o *Offset) bool { return o.Committed != nil && o.End == nil })
 	note("the lag includes %s, although no member subscribes to the topic", func(o *Offset) bool { return !o.consumed && o.Behind() > 0 })
 	note("the lag of %s has no record to read, only transaction markers or aborted or deleted records", func(o *Offset) bool { return o.Next != nil && o.Next.Time.IsZero() })
 	if hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Subscribed())), g.reads); len(hidden) > 0 {
@@ -326,6 +352,10 @@ func (c Condition) Predicate() string {
 	switch c { //nolint:exhaustive // the others are adjectives
 	case WithoutMembers:
 		return "has no members"
+	case WithoutCommits:
+		return "has partitions without a commit"
+	case Unknown:
+		return "has an unknown lag"
 	case OutOfRange:
 		return "has an offset out of range"
 	}
@@ -335,7 +365,7 @@ func (c Condition) Predicate() string {
 // LagText returns for example "1,200 records and 3m20s, growing by 12/s".
 func (g Group) LagText() string {
 	if g.Lag == nil {
-		return "unknown"
+		return "unknown" + g.Omitted.suffix()
 	}
 	text := human.Count(*g.Lag, "record")
 	if g.LagSeconds != nil && *g.Lag > 0 {
@@ -344,7 +374,24 @@ func (g Group) LagText() string {
 	if g.Trend != nil {
 		text += ", " + g.Trend.String()
 	}
-	return text
+	return text + g.Omitted.suffix()
+}
+
+// Finding returns the diagnosis in the form of doctor. A group that needs attention is a note, because the cluster works.
+func (g Group) Finding() *finding.Finding {
+	d := g.Diagnosis
+	cause := "its lag is " + g.LagText()
+	if len(d.Because) > 0 {
+		cause = d.Because[0]
+	}
+	f := finding.Note(finding.Group, d.Step, "group %s %s: %s", advice.ShellQuote(g.Group), d.Condition.Predicate(), cause)
+	if f.Group = g.Group; !d.Problem {
+		f.Level, f.Step = finding.LevelOK, advice.Step{}
+	}
+	for _, o := range g.where(func(o *Offset) bool { return o.Condition != "" || o.waits() }) {
+		f.Partitions = append(f.Partitions, o.Name())
+	}
+	return f
 }
 
 // Explanation returns the diagnosis in the form of `skiff explain`.

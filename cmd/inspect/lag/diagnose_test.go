@@ -96,6 +96,9 @@ func TestFirstFinalDiagnosis(t *testing.T) {
 		"later transaction":  {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Stable = 500 }}, 10, Stuck, true, "member a on h"},
 		"deleted":            {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Start = 990 }}, 0, OutOfRange, true, "orders-0 starts at offset 990"},
 		"beyond the end":     {flow{committed: at(5000)}, 0, OutOfRange, true, "the lag is 0 records"},
+		"never commits": {flow{committed: at(0), change: func(g *Group, _ int64) { g.Offsets[0].Committed, g.Offsets[0].Uncommitted = nil, 1000 }},
+			10, WithoutCommits, true, "and 1,000 in 1 partition without a commit"},
+		"silent leader": {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].End = nil }}, 0, Unknown, true, "and an unknown number in 1 unavailable partition"},
 		"offline": {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].End, g.Offsets[0].Offline = nil, true }},
 			0, Stuck, true, "skiff explain orders-0"},
 	} {
@@ -187,7 +190,7 @@ func TestCommandQuotesTheGroup(t *testing.T) {
 		"--help":  "skiff group describe --watch -- --help",
 		"a\n\xff": `skiff group describe $'a\x0a\xff' --watch`,
 	} {
-		if got := (Group{Group: name}).Command("group describe", "--watch"); got != want {
+		if got := (Group{Group: name}).Command("group describe", "--watch").String(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

@@ -81,6 +81,7 @@ func (g *Group) Follow(previous Group) {
 		}
 		o.follow(before, g.Time)
 		g.Lag = addLag(g.Lag, *o)
+		g.Omitted.add(*o)
 		if o.Lag != nil && before.Lag != nil && o.consumed {
 			now.written += *o.End - *before.End
 			now.committed += *o.Committed - *before.Committed
@@ -117,14 +118,15 @@ func (g *Group) setOwners() {
 }
 
 func (g *Group) setMemberLags() {
-	lags := map[string]*int64{}
-	for _, o := range g.Offsets {
-		if o.Member != nil {
-			lags[*o.Member] = addLag(lags[*o.Member], o)
-		}
-	}
+	members := map[*string]*Member{}
 	for i := range g.Members {
-		g.Members[i].Lag = lags[g.Members[i].ID]
+		members[&g.Members[i].ID] = &g.Members[i]
+	}
+	for _, o := range g.Offsets {
+		if m := members[o.Member]; m != nil {
+			m.Lag = addLag(m.Lag, o)
+			m.Omitted.add(o)
+		}
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/skiffmq/skiff/cmd/human"
 )
 
 // The types of groups and of their members, as Kafka names them.
@@ -45,6 +47,7 @@ type Group struct {
 	// Lag is the sum over the partitions, and LagSeconds the maximum. Each is nil if no partition has a value.
 	Lag        *int64   `json:"lag"`
 	LagSeconds *float64 `json:"lag_seconds"`
+	Omitted    Omitted  `json:"lag_omits"`
 	// Trend is nil until the samples span [Patience].
 	Trend     *Trend    `json:"trend"`
 	Diagnosis Diagnosis `json:"diagnosis"`
@@ -78,7 +81,8 @@ type Member struct {
 	Epoch  *int32     `json:"epoch"`
 	Target Assignment `json:"target_assignment"`
 	// Lag is the sum over its partitions, or nil if none of them has a value.
-	Lag *int64 `json:"lag"`
+	Lag     *int64  `json:"lag"`
+	Omitted Omitted `json:"lag_omits"`
 }
 
 // Label returns the instance id of a static member, or else the member id. It shortens a final UUID to 8 digits.
@@ -161,6 +165,8 @@ type Offset struct {
 	End       *int64 `json:"end"`
 	// Lag is End minus Committed, as in kafka-consumer-groups.sh. It is nil if either is nil.
 	Lag *int64 `json:"lag"`
+	// Uncommitted is the number of records in a partition without a commit.
+	Uncommitted int64 `json:"records_without_commit,omitempty"`
 	// LagSeconds is the age of the oldest record that the group has not committed, or 0 if there is no such record.
 	LagSeconds *float64 `json:"lag_seconds"`
 	// Member is nil if the partition is unassigned.
@@ -243,6 +249,36 @@ func addLag(sum *int64, o Offset) *int64 {
 	return sum
 }
 
+// Omitted is what a sum of lags leaves out.
+type Omitted struct {
+	// Records are in Partitions, which have no commit. Unknown counts the partitions whose offsets could not be read.
+	Records    int64 `json:"records_without_commit"`
+	Partitions int   `json:"partitions_without_commit"`
+	Unknown    int   `json:"unknown_partitions"`
+}
+
+func (s *Omitted) add(o Offset) {
+	if o.End == nil {
+		s.Unknown++
+	} else if o.Uncommitted > 0 {
+		s.Records, s.Partitions = s.Records+o.Uncommitted, s.Partitions+1
+	}
+}
+
+// String continues a lag, for example with "and 14,440 in 9 partitions without a commit". It is empty for a complete sum.
+func (s Omitted) String() string {
+	var parts []string
+	if s.Partitions > 0 {
+		parts = append(parts, fmt.Sprintf("and %s in %s without a commit", human.Number(s.Records), human.Count(s.Partitions, "partition")))
+	}
+	if s.Unknown > 0 {
+		parts = append(parts, "and an unknown number in "+human.Count(s.Unknown, "unavailable partition"))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func (s Omitted) suffix() string { return strings.TrimSuffix(", "+s.String(), ", ") }
+
 // Summary is a group in a list.
 type Summary struct {
 	Group        string `json:"group"`
@@ -254,6 +290,7 @@ type Summary struct {
 	Members *int     `json:"members"`
 	Topics  []string `json:"topics"`
 	Lag     *int64   `json:"lag"`
+	Omitted Omitted  `json:"lag_omits"`
 	// Trend, Condition and Problem are those of the whole group.
 	Trend     *Trend    `json:"trend"`
 	Condition Condition `json:"condition"`
@@ -275,6 +312,7 @@ func (g Group) summary(topic string) Summary {
 		}
 		if topic == "" || topic == o.Topic {
 			s.Lag = addLag(s.Lag, o)
+			s.Omitted.add(o)
 		}
 	}
 	return s

@@ -11,7 +11,7 @@ import (
 // checkRebalance examines a group with members that is not stable.
 func (g *Group) checkRebalance() {
 	lasted := g.Time.Sub(g.stateSince)
-	f := finding{condition: Rebalancing, harmless: lasted < Patience, command: g.Command("group describe", "--members --watch")}
+	f := symptom{condition: Rebalancing, harmless: lasted < Patience, command: g.Command("group describe", "--members --watch")}
 	switch g.State {
 	case statePreparing:
 		f.cause = "the coordinator waits for " + human.Count(len(g.Members), "member") + " to join again; the classic protocol does not show which of them is late"
@@ -37,7 +37,7 @@ func (g *Group) checkRebalance() {
 	g.Diagnosis.Provisional = f.harmless
 	g.Diagnosis.add(f)
 	if unowned := g.where(func(o *Offset) bool { return o.Member == nil }); g.Type == TypeConsumer && len(unowned) > 0 {
-		g.Diagnosis.add(finding{condition: Rebalancing, cause: "no member owns " + partitionNames(unowned), harmless: true})
+		g.Diagnosis.add(symptom{condition: Rebalancing, cause: "no member owns " + partitionNames(unowned), harmless: true})
 	}
 }
 

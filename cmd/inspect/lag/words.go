@@ -5,8 +5,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/human"
 )
 
-// Command returns a command line for the group, such as "skiff group describe billing --watch".
-func (g Group) Command(verb, flags string) string { return advice.Command(verb, g.Group, flags) }
+// Command returns a command for the group, such as "skiff group describe billing --watch".
+func (g Group) Command(verb, flags string) advice.Args { return advice.Command(verb, g.Group, flags) }
 
 func partitionNames(list []*Offset) string {
 	names := make([]string, len(list))

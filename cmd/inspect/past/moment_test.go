@@ -136,7 +136,7 @@ func TestVerdictNamesTheCauseAndTheEffect(t *testing.T) {
 		t.Helper()
 		m := w.now()
 		v := m.Verdict()
-		if got := strings.Join([]string{string(v.Level), v.Headline, v.Detail, v.Command}, "|"); got != strings.Join(want, "|") {
+		if got := strings.Join([]string{string(v.Level), v.Headline, v.Detail, v.Command.String()}, "|"); got != strings.Join(want, "|") {
 			t.Errorf("the verdict is %q", got)
 		}
 		if fresh := summarize(m.Image, nil); !reflect.DeepEqual(m.Summary(), fresh) {
@@ -163,7 +163,13 @@ func TestVerdictNamesTheCauseAndTheEffect(t *testing.T) {
 	if b, _ := s.Broker(3); b != (BrokerSummary{ID: 3, Replicas: 3, OutOfSync: 2}) || len(s.Moves(5)) != 1 || len(s.Moves(0)) != 0 {
 		t.Errorf("broker 3 is %+v, and the moves are %v", b, s.Moves(5))
 	}
-	if got, want := w.at(lagging).Verdict().Command, fmt.Sprint("skiff explain b-1 --as-of ", lagging); got != want {
+	if got, want := w.at(lagging).Verdict().Command.String(), fmt.Sprint("skiff explain b-1 --as-of ", lagging); got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestBrokersAreJoinedByState(t *testing.T) {
+	if got := BrokersAre(map[int32]string{1: "down", 3: "starting", 2: "down", 4: "down"}); got != "brokers 1, 2 and 4 are down, and broker 3 is starting" {
+		t.Errorf("got %q", got)
 	}
 }

@@ -3,84 +3,127 @@ package past
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
+	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
-	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Verdict describes a moment in a few sentences, from the metadata alone.
+// Verdict describes a subject in a few sentences.
 type Verdict struct {
-	Level finding.Level `json:"level"`
-	// Headline is the cause, and Detail its effect on the partitions.
-	Headline string `json:"headline"`
-	Detail   string `json:"detail"`
+	Level    finding.Level `json:"level"`
+	Headline string        `json:"headline"`
+	Detail   string        `json:"detail,omitempty"`
 	// Command shows more, or is the next step. It is empty if everything works.
-	Command string `json:"command"`
+	Command advice.Args `json:"command,omitempty"`
+	// Finding is the source of the cause and the next step. It may be nil.
+	Finding *finding.Finding `json:"finding,omitempty"`
 }
 
-// Verdict describes the moment.
-func (m *Moment) Verdict() Verdict {
-	s := m.Summary()
-	v := Verdict{Level: finding.LevelWarning, Detail: s.detail()}
-	if s.Leaderless+s.BelowMinISR > 0 {
-		v.Level = finding.LevelFailure
+// VerdictOf presents one finding.
+func VerdictOf(f *finding.Finding) Verdict {
+	return Verdict{f.Level, human.Sentences(f.Cause), human.Sentences(f.Fix), f.Command, f}
+}
+
+// With adds the first problem of a list. If all is well otherwise, it adds the first note that needs attention.
+func (v Verdict) With(list []*finding.Finding) Verdict {
+	i, well := slices.IndexFunc(list, (*finding.Finding).IsProblem), v.Level == finding.LevelOK || v.Level == finding.LevelNote
+	if i < 0 && well {
+		i = slices.IndexFunc(list, (*finding.Finding).NeedsAttention)
 	}
-	v.Headline, v.Command = m.brokerTrouble()
-	switch {
-	case !m.Image.Confirmed():
-		return Verdict{v.Level, "The quorum was restored, and awaits confirmation.", v.Detail, "skiff quorum awaiting"}
-	case len(s.Brokers) == 0 && s.Partitions == 0:
-		return Verdict{finding.LevelWarning, "No broker is registered.", "", "skiff doctor"}
-	case v.Headline != "":
-	case s.Leaderless > 0:
-		v.Headline = "Some partitions are offline."
-	case s.Problems() > 0:
-		v.Headline = "Some replicas are out of sync."
-	default:
-		return Verdict{Level: finding.LevelOK, Headline: "Everything works.", Detail: v.Detail}
+	if i < 0 {
+		return v
 	}
-	v.Command = cmp.Or(v.Command, "skiff explain "+s.worstPartition())
-	if !m.Live {
-		v.Command += fmt.Sprint(" --as-of ", m.Offset)
+	f := list[i]
+	if f.Everything && (f.IsProblem() || v.Level == finding.LevelOK) || well && f.IsProblem() {
+		return VerdictOf(f)
+	}
+	if v.Finding, v.Detail = f, human.Sentences(v.Detail, f.Cause, f.Fix); well {
+		v.Level = f.Level
+	}
+	if f.Command != nil {
+		v.Command = f.Command
 	}
 	return v
 }
 
-// brokerTrouble describes the brokers that are not active. Both results are empty if all are.
-func (m *Moment) brokerTrouble() (headline, command string) {
-	var fenced []int32
-	var first *fsm.Broker
-	for b := range m.Image.Brokers() {
-		if b.Fenced {
-			fenced = append(fenced, b.ID)
-		}
-		if !b.Active() && (first == nil || b.Fenced && !first.Fenced) {
-			first = b
+// Facts returns the metadata with the findings of doctor, and with the history of those given brokers that are fenced.
+func (m *Moment) Facts(findings []*finding.Finding, brokers ...int32) explain.Facts {
+	facts := explain.Facts{Image: m.Image, Findings: findings}
+	for _, id := range brokers {
+		if b, ok := m.Image.Broker(id); ok && b.Fenced {
+			for _, e := range m.Why(Broker(id), fencingEventsMax) {
+				facts.Fencings = append(facts.Fencings, e.Detail)
+			}
 		}
 	}
-	if first == nil {
-		return "", ""
-	}
-	state := "is down"
-	switch {
-	case len(fenced) > 1:
-		return "Brokers " + human.List(fenced) + " are down.", fmt.Sprint("skiff explain broker ", first.ID)
-	case first.HeldFenced():
-		state = "is fenced by an operator"
-	case !first.Fenced:
-		state = "is shutting down"
-	case m.IsStarting(first):
-		state = "is starting"
-	}
-	return fmt.Sprintf("Broker %d %s.", first.ID, state), fmt.Sprint("skiff explain broker ", first.ID)
+	slices.SortFunc(facts.Fencings, func(a, b *quorumv1.HistoryEvent) int {
+		return cmp.Compare(a.GetMetadataOffset(), b.GetMetadataOffset())
+	})
+	return facts
 }
 
-// IsStarting reports whether the last change of a fenced broker is its registration, which has the offset of its epoch.
-func (m *Moment) IsStarting(b *fsm.Broker) bool {
-	last := m.Why(Broker(b.ID), 1)
-	return len(last) == 1 && last[0].Detail.GetMetadataOffset() <= b.Epoch
+// fencingEventsMax is the number of a broker's changes that are searched for its fencing.
+const fencingEventsMax = 20
+
+// Explain returns the command that explains a subject at this moment.
+func (m *Moment) Explain(subject ...string) advice.Args {
+	if !m.Live {
+		subject = append(subject, "--as-of", fmt.Sprint(m.Offset))
+	}
+	return append(advice.Args{"skiff", "explain"}, subject...)
+}
+
+// Verdict describes the cluster by its metadata and the findings of doctor.
+func (m *Moment) Verdict(findings ...*finding.Finding) Verdict {
+	s := m.Summary()
+	v := Verdict{Level: finding.LevelWarning, Detail: s.detail(), Command: m.Explain(s.worstPartition())}
+	if s.Leaderless+s.BelowMinISR > 0 {
+		v.Level = finding.LevelFailure
+	}
+	words := map[int32]string{}
+	for b := range m.Image.Brokers() {
+		if !b.Active() {
+			words[b.ID] = m.Facts(findings, b.ID).OfBroker(b.ID).Word
+		}
+	}
+	switch {
+	case !m.Image.Confirmed():
+		v.Headline, v.Command = "The quorum was restored, and awaits confirmation.", advice.Args{"skiff", "quorum", "awaiting"}
+	case len(s.Brokers) == 0 && s.Partitions == 0:
+		v.Headline, v.Detail, v.Command = "No broker is registered.", "", advice.Args{"skiff", "doctor"}
+	case len(words) > 0:
+		v.Headline, v.Command = human.Sentences(BrokersAre(words)), m.Explain("broker", fmt.Sprint(slices.Min(slices.Collect(maps.Keys(words)))))
+	case s.Leaderless > 0:
+		v.Headline = "Some partitions are offline."
+	case s.Problems() > 0:
+		v.Headline = "Some replicas are out of sync."
+	case slices.ContainsFunc(findings, (*finding.Finding).NeedsAttention):
+		v.Level, v.Headline, v.Command = finding.LevelOK, "The cluster works, but doctor has a note.", nil
+	default:
+		v.Level, v.Headline, v.Command = finding.LevelOK, "Everything works.", nil
+	}
+	return v.With(findings)
+}
+
+// BrokersAre returns for example "brokers 1 and 2 are down, and broker 3 is starting".
+func BrokersAre(words map[int32]string) string {
+	var parts []string
+	ids := slices.Sorted(maps.Keys(words))
+	for _, id := range ids {
+		same := slices.DeleteFunc(slices.Clone(ids), func(other int32) bool { return words[other] != words[id] })
+		if len(same) == 1 {
+			parts = append(parts, fmt.Sprintf("broker %d is %s", id, words[id]))
+		} else if same[0] == id {
+			parts = append(parts, fmt.Sprintf("brokers %s are %s", human.List(same), words[id]))
+		}
+	}
+	return strings.Join(parts, ", and ")
 }
 
 func (s *Summary) worstPartition() string {

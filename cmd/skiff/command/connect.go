@@ -47,6 +47,8 @@ type finder struct {
 	foundQuorum bool
 	// clusterID is set by the first connection, so that all clients of one command use the same cluster.
 	clusterID string
+	// clientID is the client id that brokers see. It may be empty.
+	clientID string
 	// dial replaces TCP in tests.
 	dial tlsfiles.DialFunc
 }

@@ -43,6 +43,7 @@ logged in. See docs/operate/security.md.`,
 			"  skiff console --listen :9600 --auth-sasl SCRAM-SHA-512 --tls-cert tls.crt --tls-key tls.key",
 	}
 	f := addFinder(cmd)
+	f.clientID = inspect.DoctorClientID
 	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
 	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
 	inherited := cmd.Flags().Uint("listen-fd", 0, "serve on this inherited socket, for skiff up")

@@ -87,5 +87,5 @@ func (f *finder) clientConfig() (inspect.Config, error) {
 	if err != nil {
 		return inspect.Config{}, err
 	}
-	return inspect.Config{ClusterID: f.clusterID, Credentials: *credentials, Timeout: f.timeout, Version: daemon.Version(), Dial: f.dial}, nil
+	return inspect.Config{ClusterID: f.clusterID, Credentials: *credentials, Timeout: f.timeout, ClientID: f.clientID, Version: daemon.Version(), Dial: f.dial}, nil
 }

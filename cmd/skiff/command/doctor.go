@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
-	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -50,8 +49,8 @@ func (f *finder) examine(ctx context.Context) (*inspect.Report, error) {
 }
 
 func doctorTable(r *inspect.Report) (table output.Rows) {
-	if r.Healthy && slices.ContainsFunc(r.Notes, func(f *inspect.Finding) bool { return f.Kind == finding.Refusal }) {
-		table.Add("result", "the cluster works, but some clients or tasks have failed recently; read the notes")
+	if r.Healthy && slices.ContainsFunc(r.Notes, (*inspect.Finding).NeedsAttention) {
+		table.Add("result", "the cluster works, but some clients or tasks may not; read the notes")
 	} else if r.Healthy {
 		table.Add("result", "no problem found")
 	} else {

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/inspect"
@@ -64,10 +66,16 @@ func printExplanations(cmd *cobra.Command, format output.Format, list []explain.
 	unhealthy := ""
 	for _, e := range list {
 		table.Add(e.Subject + ": " + e.State) // as a column, a long name would leave no room for the causes
+		var notes []string
+		for _, f := range e.Findings {
+			if !f.IsProblem() && !slices.Contains(e.Because, f.Cause) {
+				notes = append(notes, f.String())
+			}
+		}
 		for _, part := range []struct {
 			name  string
 			lines []string
-		}{{"because", e.Because}, {"needs", e.Needs}, {"history", e.Story}} {
+		}{{"because", e.Because}, {"needs", e.Needs}, {"note", notes}, {"history", e.Story}} {
 			for _, line := range part.lines {
 				table.Add("  "+part.name, line)
 			}

@@ -35,8 +35,18 @@ func (f *finder) explainGroup(cmd *cobra.Command, name string) error {
 	g, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[lag.Group], error) {
 		return c.GroupMonitor(nil).Explain(ctx, name, func() { fmt.Fprintf(f.stderr, "watching the group's commits for up to %s\n", limit) })
 	})
-	if err != nil {
+	e := g.Explanation()
+	if err != nil { // a refusal can be the reason why the group does not exist
+		g, e = lag.Group{Group: name, Coordinator: -1}, explain.Explanation{Subject: "group " + name, State: err.Error()}
+	}
+	ctx, cancel = f.withTimeout(cmd)
+	defer cancel()
+	if c, unusable := f.openCluster(); unusable == nil && f.checkRunning() == nil {
+		defer c.Close()
+		c.ExplainGroup(ctx, g, &e)
+	}
+	if err != nil && len(e.Findings) == 0 {
 		return err
 	}
-	return printExplanations(cmd, f.format, []explain.Explanation{g.Explanation()})
+	return printExplanations(cmd, f.format, []explain.Explanation{e})
 }

@@ -120,7 +120,7 @@ func (v groupView) summary(g lag.Group) output.Rows {
 		table.Add("status", fmt.Sprintf("%s: %s", d.Condition, d.Because[0]))
 	}
 	if d.Problem && !v.watch {
-		table.Add("next", "`"+g.Command("explain group", "")+"` shows the cause and the next step")
+		table.Add("next", "`"+g.Command("explain group", "").String()+"` shows the cause and the next step")
 	}
 	for _, note := range d.Notes {
 		table.Add("note", note)
@@ -147,14 +147,17 @@ func partitionRows(g lag.Group) output.Rows {
 		members[m.ID] = m
 	}
 	for _, o := range g.Offsets {
-		m, age := lag.Member{}, ""
+		m, age, behind := lag.Member{}, "", offsetText(o.Lag)
+		if o.Uncommitted > 0 {
+			behind = fmt.Sprint("up to ", o.Uncommitted)
+		}
 		if o.Member != nil {
 			m = members[*o.Member]
 		}
 		if o.LagSeconds != nil {
 			age = human.Seconds(*o.LagSeconds)
 		}
-		table.Add(o.Topic, o.Partition, offsetText(o.Committed), offsetText(o.End), offsetText(o.Lag), age, m.Label(), m.Host, m.ID)
+		table.Add(o.Topic, o.Partition, offsetText(o.Committed), offsetText(o.End), behind, age, m.Label(), m.Host, m.ID)
 	}
 	for _, m := range g.Members {
 		if m.Assignment.Len() == 0 {
@@ -172,6 +175,7 @@ func memberRows(g lag.Group) output.Rows {
 	}
 	for _, m := range g.Members {
 		table.Add(m.Label(), m.Host, m.ClientID, m.Type, offsetText(m.Epoch), offsetText(m.Lag), m.Assignment, m.Target, m.ID)
+		noteOmitted(&table, m.Lag, m.Omitted)
 		if m.IsMoving() {
 			table.Note("moving to " + cmp.Or(m.Target.String(), "no partitions"))
 		}

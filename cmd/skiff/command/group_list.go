@@ -27,8 +27,16 @@ func (f *finder) groupList() *cobra.Command {
 			}
 			for _, s := range list {
 				table.Add(s.Group, s.Type, s.State, offsetText(s.Members), offsetText(s.Lag), s.ProtocolType, s.Coordinator, strings.Join(s.Topics, " "))
+				noteOmitted(&table, s.Lag, s.Omitted)
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},
+	}
+}
+
+// noteOmitted completes the lag of the last row.
+func noteOmitted(table *output.Rows, known *int64, rest lag.Omitted) {
+	if rest != (lag.Omitted{}) {
+		table.Note("the lag is " + lag.Group{Lag: known, Omitted: rest}.LagText())
 	}
 }

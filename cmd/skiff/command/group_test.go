@@ -106,11 +106,13 @@ func TestExplainGroupNamesTheMember(t *testing.T) {
 			first := c.join(append(opts, kgo.InstanceID("first"), kgo.BlockRebalanceOnPoll(), kgo.RebalanceTimeout(5*time.Minute))...)
 			defer first.AllowRebalance()
 			c.shows(c.f.groupList(), "", exit.CodeOK, "billing "+protocol+" Stable 1 2 orders")
-			c.shows(c.f.groupDescribe(), "billing", exit.CodeOK, "orders 0 1 3 2 3h first", "orders 1 - 1 - - first", "leaves out orders-1")
+			c.shows(c.f.groupDescribe(), "billing", exit.CodeOK, "orders 0 1 3 2 3h first", "orders 1 - 1 up to 1 - first", "and 1 in 1 partition without a commit")
 			c.shows(c.f.groupDescribe(), "billing --members", exit.CodeOK, protocol+" 2 orders:0,1")
 			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck", "member first on", "records wait in orders-0", "--partition 0 --from 1")
 
 			c.must(nil, first.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 2}))
+			c.explains("billing", exit.CodeUnhealthy, "without commits", "committed nothing in orders-1")
+			c.must(nil, first.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Partition: 1}))
 			c.produce("orders", 0, 0)
 			c.explains("billing", exit.CodeOK, "healthy; the lag is 1 record", "!watching")
 

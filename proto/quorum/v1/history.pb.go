@@ -638,7 +638,9 @@ type HistoryChange struct {
 	// after is the new state. It is empty for a removed object.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	// text says what changed.
-	Text          string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
+	// code names the change for programs: registered or fenced for a broker, moving for a partition, or else empty.
+	Code          string `protobuf:"bytes,6,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -704,6 +706,13 @@ func (x *HistoryChange) GetAfter() string {
 func (x *HistoryChange) GetText() string {
 	if x != nil {
 		return x.Text
+	}
+	return ""
+}
+
+func (x *HistoryChange) GetCode() string {
+	if x != nil {
+		return x.Code
 	}
 	return ""
 }
@@ -977,13 +986,14 @@ const file_quorum_v1_history_proto_rawDesc = "" +
 	"\x05cause\x18\x05 \x01(\v2\x12.metadata.v1.CauseR\x05cause\x12+\n" +
 	"\x06reason\x18\x06 \x01(\v2\x13.metadata.v1.ReasonR\x06reason\x122\n" +
 	"\achanges\x18\a \x03(\v2\x18.quorum.v1.HistoryChangeR\achanges\x12(\n" +
-	"\x10changes_left_out\x18\b \x01(\x05R\x0echangesLeftOut\"\x7f\n" +
+	"\x10changes_left_out\x18\b \x01(\x05R\x0echangesLeftOut\"\x93\x01\n" +
 	"\rHistoryChange\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
 	"\x06before\x18\x03 \x01(\tR\x06before\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\tR\x05after\x12\x12\n" +
-	"\x04text\x18\x05 \x01(\tR\x04text\"j\n" +
+	"\x04text\x18\x05 \x01(\tR\x04text\x12\x12\n" +
+	"\x04code\x18\x06 \x01(\tR\x04code\"j\n" +
 	"\x0eEntriesRequest\x120\n" +
 	"\alineage\x18\x01 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x03R\x04from\x12\x12\n" +
