@@ -10,12 +10,15 @@ import (
 type Args []string
 
 // String returns the command line for a shell.
-func (a Args) String() string {
+func (a Args) String() string { return strings.Join(a.Quoted(), " ") }
+
+// Quoted returns the words of that line.
+func (a Args) Quoted() []string {
 	words := make([]string, len(a))
 	for i, argument := range a {
 		words[i] = ShellQuote(argument)
 	}
-	return strings.Join(words, " ")
+	return words
 }
 
 // Step is what an operator does next.

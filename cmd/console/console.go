@@ -23,8 +23,8 @@ type Config struct {
 	Cluster *inspect.Cluster
 	// Name is shown in the header and in the title of each page. Without it, the cluster id is shown.
 	Name string
-	// Aim adds the flags that name the cluster to a command that a page offers to copy. It may be nil.
-	Aim func(line string) string
+	// Aim adds the flags that name the cluster to the shell words of a command that a page offers to copy. It may be nil.
+	Aim func(words []string) []string
 	// Timeout limits each call to the cluster.
 	Timeout time.Duration
 	// Registry decodes records. It may be nil.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
@@ -80,7 +81,7 @@ func (c *Console) awaitAdvice(r *request) {
 }
 
 func verdictFrom(v past.Verdict) verdict {
-	return verdict{toneOf(v.Level), v.Headline, v.Detail, v.Command.String(), v.Finding}
+	return verdict{toneOf(v.Level), v.Headline, v.Detail, v.Command, v.Finding}
 }
 
 func verdictOf(f *finding.Finding) verdict { return verdictFrom(past.VerdictOf(f)) }
@@ -88,7 +89,7 @@ func verdictOf(f *finding.Finding) verdict { return verdictFrom(past.VerdictOf(f
 // currentVerdict does not call anything healthy while the console cannot follow the metadata.
 func (c *Console) currentVerdict(r *request, v past.Verdict) verdict {
 	if status := c.past.Status(); !r.Past && status.Cause != "" && (v.Level == finding.LevelOK || v.Level == finding.LevelNote) {
-		return verdict{toneWarn, "This page may be outdated.", human.Sentences(status.Cause), "skiff doctor", nil}
+		return verdict{toneWarn, "This page may be outdated.", human.Sentences(status.Cause), advice.Args{"skiff", "doctor"}, nil}
 	}
 	return verdictFrom(v)
 }

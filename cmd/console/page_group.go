@@ -127,9 +127,9 @@ func groupMaxAge(last lag.Group) time.Duration {
 
 func groupCommands(g lag.Group) []command {
 	return []command{
-		{"Read the last hour again", g.Command("group reset", "--to-time 1h --dry-run").String()},
-		{"Skip all waiting records", g.Command("group reset", "--to-latest --dry-run").String()},
-		{"Delete the group and its offsets", g.Command("group delete", "--dry-run").String()},
+		{"Read the last hour again", g.Command("group reset", "--to-time 1h --dry-run")},
+		{"Skip all waiting records", g.Command("group reset", "--to-latest --dry-run")},
+		{"Delete the group and its offsets", g.Command("group delete", "--dry-run")},
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
@@ -95,7 +96,7 @@ func (c *Console) diagnosis(r *request) *inspect.Diagnosis {
 // addDiagnosis adds the findings that the verdict does not show. d may be nil.
 func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus) {
 	if f := o.Verdict.Finding; status.Cause != "" && (f == nil || !f.IsProblem()) { // the metadata is outdated
-		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", human.Sentences(status.Cause), "skiff doctor", nil}
+		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", human.Sentences(status.Cause), advice.Args{"skiff", "doctor"}, nil}
 	}
 	if d != nil && !d.Stale {
 		o.Doctor, o.Findings = d.Report, slices.DeleteFunc(slices.Clone(d.Problems), func(f *inspect.Finding) bool { return f == o.Verdict.Finding })

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/records"
@@ -53,7 +54,7 @@ type recordList struct {
 	Failures    []string
 	First, Next string
 	NextLabel   string
-	Command     string
+	Command     advice.Args
 }
 
 func (c *Console) recordsPage(r *request) (*view, error) {
@@ -206,22 +207,22 @@ func (d *recordList) describe(r *request, q records.Query) {
 	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
 		d.Failures = append(d.Failures, fmt.Sprintf("Partition %s cannot be read: %s", strings.Join(byCause[cause], ", "), cause))
 	}
-	d.Command = "skiff topic consume " + shell(d.Topic)
+	d.Command = advice.Args{"skiff", "topic", "consume", d.Topic}
 	if _, err := strconv.Atoi(d.Partition); err == nil {
-		d.Command += " --partition " + d.Partition
+		d.Command = append(d.Command, "--partition", d.Partition)
 	}
 	if d.From != "" {
-		d.Command += " --from " + shell(positionText(d.From, r.began))
+		d.Command = append(d.Command, "--from", positionText(d.From, r.began))
 	} else if !searched {
-		d.Command += " --from -10"
+		d.Command = append(d.Command, "--from", "-10")
 	}
 	if len(q.Key) > 0 && !slices.Contains(q.Key, 0) { // an argument cannot be empty or have a NUL
-		d.Command += " --key " + shell(string(q.Key))
+		d.Command = append(d.Command, "--key", string(q.Key))
 	}
 	if d.WithUncommitted {
-		d.Command += " --isolation read_uncommitted"
+		d.Command = append(d.Command, "--isolation", "read_uncommitted")
 	}
-	d.Command += " -o json"
+	d.Command = append(d.Command, "-o", "json")
 }
 
 // summary says what the page has, and how far it has looked.

@@ -200,7 +200,7 @@ func (c *Console) transactionPage(r *request) (*view, error) {
 	case p.IsOpen():
 		p.Verdict = openVerdict(p.transactionRow)
 	case p.State == "Blocked":
-		p.Verdict = verdict{Tone: toneBad, Headline: "The coordinator blocks this id.", Detail: "Its last record is malformed, so its producer cannot start.", Command: "skiff doctor"}
+		p.Verdict = verdict{Tone: toneBad, Headline: "The coordinator blocks this id.", Detail: "Its last record is malformed, so its producer cannot start.", Command: advice.Args{"skiff", "doctor"}}
 	default:
 		p.Verdict = verdict{Tone: toneOK, Headline: "This id has no open transaction."}
 	}

@@ -181,7 +181,7 @@ func TestCommandsNameTheCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := startOn(t, brokerdtest.New(t, 1, 1, nil), nil)
-		s.console.cfg.Aim = func(line string) string { return line + " --profile prod" }
+		s.console.cfg.Aim = func(words []string) []string { return append(words, "--profile", "prod") }
 		s.await("/quorum", "skiff quorum transfer --profile prod")
 	})
 }

@@ -2,11 +2,13 @@ package console
 
 import (
 	"encoding/json"
+	"fmt"
 	"html/template"
 	"math"
 	"strconv"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/inspect/past"
 )
@@ -37,10 +39,10 @@ func effect(e past.Event) string {
 
 // verdict is the sentence at the top of a page.
 type verdict struct {
-	Tone     tone   `json:"tone"`
-	Headline string `json:"headline"`
-	Detail   string `json:"detail,omitempty"`
-	Command  string `json:"command,omitempty"`
+	Tone     tone        `json:"tone"`
+	Headline string      `json:"headline"`
+	Detail   string      `json:"detail,omitempty"`
+	Command  advice.Args `json:"command,omitempty"`
 	// Finding is the source of the cause and the next step. It may be nil.
 	Finding *finding.Finding `json:"finding,omitempty"`
 }
@@ -48,15 +50,20 @@ type verdict struct {
 // command is a command line with its purpose.
 type command struct {
 	Label string `json:"label"`
-	Line  string `json:"line"`
+	Line  any    `json:"line"` // as for commandWords
 }
 
 // commandWords returns a command for the console's cluster, in the pieces between which a line may break.
-func (c *Console) commandWords(line string) []string {
-	if c.cfg.Aim != nil {
-		line = c.cfg.Aim(line)
+// line is an [advice.Args], or a string whose arguments have no spaces: constants, numbers and the names of topics.
+func (c *Console) commandWords(line any) []string {
+	words := strings.Fields(fmt.Sprint(line))
+	if args, ok := line.(advice.Args); ok {
+		words = args.Quoted()
 	}
-	return strings.Split(line, " ")
+	if c.cfg.Aim != nil {
+		return c.cfg.Aim(words)
+	}
+	return words
 }
 
 // beside returns the detail of a verdict for a place beside its command, so that the page has the command only once.

@@ -59,6 +59,8 @@ type QuorumStatus struct {
 	LeaderID int32 `json:"leader_id"`
 	// Members are the node ids of the voters and learners in this node's Raft log, in ascending order.
 	Members []int32 `json:"members"`
+	// RemovedBrokers are those that `skiff broker remove` has removed. An id may have been added again since.
+	RemovedBrokers []int32 `json:"removed_brokers,omitempty"`
 	// Active is set on the active controller.
 	Active bool `json:"active"`
 	// ActiveController is host:port of the active controller, if known.

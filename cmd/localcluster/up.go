@@ -360,10 +360,10 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 
 // isRemoved reports whether a node has left the cluster for good. A broker finds that out when it registers, and exits.
 func (c *cluster) isRemoved(n *node) bool {
-	return c.removed[n] || strings.Contains(n.view.Load().ExitCause, "was removed with `skiff broker remove`")
+	return c.removed[n] && (n.spec.Role == Quorum || n.view.Load().State == Refused)
 }
 
-// findRemoved asks the active controller which quorum nodes were removed, for example by `skiff quorum remove`. They never
+// findRemoved asks the active controller which nodes were removed, for example by `skiff quorum remove`. They never
 // become ready, so the start must not wait for them. It returns true once, when it has the answer.
 func (c *cluster) findRemoved(ctx context.Context) bool {
 	if c.removed != nil {
@@ -375,6 +375,9 @@ func (c *cluster) findRemoved(ctx context.Context) bool {
 			continue
 		}
 		c.removed = map[*node]bool{}
+		for _, n := range c.ofRole(Broker) {
+			c.removed[n] = slices.Contains(status.RemovedBrokers, n.spec.ID)
+		}
 		for _, n := range c.ofRole(Quorum) {
 			if !slices.Contains(status.Members, n.spec.ID) {
 				c.removed[n] = true

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/inspect"
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -31,7 +32,10 @@ type views struct {
 }
 
 // verdict is the top of a page of the console.
-type verdict struct{ Headline, Detail, Command string }
+type verdict struct {
+	Headline, Detail string
+	Command          advice.Args
+}
 
 // changing matches what differs between two observations of one fault: durations, sizes, repetitions, and the ports of dialers.
 var changing = regexp.MustCompile(`([\d.]+(ms|s|m|h))+\b|[\d.]+ [kmg]?i?b\b|:\d+->|\d+ times`)
@@ -57,7 +61,7 @@ func (v *views) check() error {
 
 // check compares a page with a finding. If doctor has no command, a page may only offer to explain.
 func (v verdict) check(want *inspect.Finding) error {
-	sameCommand := v.Command == want.Command.String() || want.Command == nil && strings.HasPrefix(v.Command, "skiff explain ")
+	sameCommand := slices.Equal(v.Command, want.Command) || want.Command == nil && strings.HasPrefix(v.Command.String(), "skiff explain ")
 	if text := v.Headline + " " + v.Detail; !says(text, want.Cause) || !says(text, want.Fix) || !sameCommand {
 		return fmt.Errorf("doctor says %q, and the console %+v", want, v)
 	}

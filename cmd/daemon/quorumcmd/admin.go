@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum"
 )
@@ -56,6 +57,9 @@ func adminStatus(s quorum.Status) daemon.Status {
 	if img := s.Image; img != nil {
 		out.SetImage(img)
 		out.Unconfirmed = !img.Confirmed()
+		for mark := range img.Marks(fsm.MarkRemoved) {
+			out.RemovedBrokers = append(out.RemovedBrokers, mark.Broker)
+		}
 	}
 	return out
 }

@@ -3,7 +3,7 @@ package command
 import (
 	"os"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,12 +13,12 @@ import (
 
 // This file adds the console's cluster to the commands on its pages. A shell may have another cluster as its default.
 
-// clusterFlags returns the flags that name the finder's cluster, each with its value. It returns nil for the cluster that
+// clusterFlags returns the flags that name the finder's cluster, as shell words. It returns nil for the cluster that
 // a command finds by itself: that of `skiff up`, or of the container.
 func (f *finder) clusterFlags() (flags []string) {
 	add := func(name, value string) {
 		if value != "" {
-			flags = append(flags, "--"+name+" "+advice.ShellQuote(value))
+			flags = append(flags, "--"+name, advice.ShellQuote(value))
 		}
 	}
 	switch fromEnv := os.Getenv("SKIFF_CONTROLLERS"); {
@@ -48,21 +48,17 @@ func fullPath(path string) string {
 	return path
 }
 
-var (
-	// quotedText matches the quotes of [advice.ShellQuote].
-	quotedText = regexp.MustCompile(`\\'|'[^']*'`)
-	// skiffCall matches a call up to the end of its flags. The group has its arguments.
-	skiffCall = regexp.MustCompile(`(?:^|\| )skiff (.*?)(?: -- | [|>] |$)`)
-	// clusterFlag matches a flag with which a command names its own nodes.
-	clusterFlag = regexp.MustCompile(` --(controllers|bootstrap-server|config|data|profile) `)
-)
+// namesCluster reports whether a word is a flag with which a command names its own nodes.
+func namesCluster(word string) bool {
+	return slices.Contains([]string{"--controllers", "--bootstrap-server", "--config", "--data", "--profile"}, word)
+}
 
 // aimAt returns a function that adds flags to a command line, unless the command lacks them or names a cluster itself.
-func aimAt(flags []string) func(line string) string {
+func aimAt(flags []string) func(words []string) []string {
 	if len(flags) == 0 {
 		return nil
 	}
-	name, _, _ := strings.Cut(strings.TrimPrefix(flags[0], "--"), " ")
+	name := strings.TrimPrefix(flags[0], "--")
 	accepts := map[string]bool{} // by command path; cobra's own search is not safe for concurrent use
 	var walk func(*cobra.Command)
 	walk = func(cmd *cobra.Command) {
@@ -72,22 +68,16 @@ func aimAt(flags []string) func(line string) string {
 		}
 	}
 	walk(Command())
-	return func(line string) string {
-		masked := quotedText.ReplaceAllStringFunc(line, func(s string) string { return strings.Repeat("_", len(s)) })
-		at := skiffCall.FindStringSubmatchIndex(masked)
-		if at == nil {
-			return line
-		}
-		arguments, path := masked[at[2]:at[3]], "skiff"
-		for word := range strings.FieldsSeq(arguments) {
-			if _, exists := accepts[path+" "+word]; !exists {
-				break
+	return func(words []string) []string {
+		end, path := slices.Index(words, "skiff")+1, "skiff"
+		for ; end > 0 && end < len(words) && words[end] != "--" && words[end] != ">"; end++ {
+			if _, exists := accepts[path+" "+words[end]]; exists {
+				path += " " + words[end]
 			}
-			path += " " + word
 		}
-		if !accepts[path] || clusterFlag.MatchString(arguments) {
-			return line
+		if !accepts[path] || slices.ContainsFunc(words[:end], namesCluster) {
+			return words
 		}
-		return line[:at[3]] + " " + strings.Join(flags, " ") + line[at[3]:]
+		return slices.Concat(words[:end], flags, words[end:])
 	}
 }
