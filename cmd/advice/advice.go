@@ -119,35 +119,27 @@ func WithFix(err error, fix string) error {
 	return &with
 }
 
-// The next steps if a quorum node has rejected the tool's credentials.
-const (
-	NeedsCertificate = "pass --command-config FILE, or set SKIFF_COMMAND_CONFIG; the file needs a client certificate, like pki/admin/client.properties"
-	NeedsSuperUser   = "pass --command-config with the certificate of a super user, such as pki/admin/client.properties"
-	needsACL         = "a super user can grant that right with `skiff acl add`; or " + NeedsSuperUser
-)
-
-// ForCredentials returns the next step if a quorum node has rejected the tool's credentials, or "". It matches text,
-// because an error for several nodes keeps only their messages.
-func ForCredentials(failure string) string {
-	switch {
-	case strings.Contains(failure, "the quorum port requires TLS"):
-		return NeedsCertificate
-	case strings.Contains(failure, " may not call ") && strings.Contains(failure, "no ACL allows"):
-		return needsACL
-	case strings.Contains(failure, " may not call "):
-		return NeedsSuperUser
+// ForCredentials returns the next step if a quorum node has rejected the tool's credentials, or "".
+func ForCredentials(err error) string {
+	switch denial := client.DenialOf(err); {
+	case denial == nil:
+		return ""
+	case client.RefusesCertificate(denial.Dial):
+		return "check the certificate of --command-config with `skiff pki show`; if it is valid, an administrator can look for it in `skiff pki denied`"
+	case denial.Dial != 0:
+		return "pass --command-config FILE, or set SKIFF_COMMAND_CONFIG; the file needs a client certificate, like pki/admin/client.properties"
 	}
-	return ""
+	return "pass --command-config with the certificate of a super user, such as pki/admin/client.properties; if an ACL is missing, that user can grant it with `skiff acl add`"
 }
 
 // WithCredentialsFix replaces the next step of a command that the quorum has rejected. The command's own advice assumes
 // that the nodes are down.
 func WithCredentialsFix(err error) error {
 	var stop *exit.Error
-	if !errors.As(err, &stop) || stop.Code != exit.CodeFailed || ForCredentials(stop.Cause) == "" {
+	if !errors.As(err, &stop) || stop.Code != exit.CodeFailed || ForCredentials(err) == "" {
 		return err
 	}
 	with := *stop
-	with.Fix = ForCredentials(stop.Cause)
+	with.Fix = ForCredentials(err)
 	return &with
 }

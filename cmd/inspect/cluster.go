@@ -223,7 +223,7 @@ func (cfg Config) dialQuorum(controllers []string) (*client.Client, error) {
 	if err := cfg.Credentials.QuorumError; err != nil {
 		return nil, err
 	}
-	return client.New(client.Config{Controllers: controllers, TLS: cfg.Credentials.QuorumTLS, Dial: cfg.Dial})
+	return client.New(client.Config{Controllers: controllers, TLS: cfg.Credentials.QuorumTLS, Dial: cfg.Dial, StopOnCertificate: true})
 }
 
 // DialBrokers returns a new Kafka client for the given bootstrap servers. The overrides replace default options.

@@ -84,7 +84,7 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupC
 	} else if brokers, err := c.fetchBrokers(ctx, status); err != nil {
 		p := finding.New(finding.NotReady, next("repeat the command with a longer --timeout"), "cannot check the brokers: %s", client.Reason(err))
 		if p.Everything = true; client.IsDenial(err) {
-			p.Kind, p.Fix = finding.Certificate, advice.ForCredentials(err.Error())
+			p.Kind, p.Fix = finding.Certificate, advice.ForCredentials(err)
 		}
 		r.add(p)
 	} else {

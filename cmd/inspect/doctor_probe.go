@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/skiffmq/skiff/internal/principal"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/internal/wire"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -42,9 +40,7 @@ type listenerProbe struct {
 
 // rejectsClient reports whether the listener works, but does not accept this command's certificate.
 func (p listenerProbe) rejectsClient() bool {
-	return slices.Contains([]quorumv1.DialFailure{
-		quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA,
-	}, client.DialFailureOf(p.err))
+	return client.RefusesCertificate(client.DialFailureOf(p.err))
 }
 
 // probeBroker connects to every listener of a broker. dialError is the result for the first one with the protocol of

@@ -193,8 +193,8 @@ func (c *Cluster) tryNodes(ctx context.Context, what string, send func(address s
 		return err
 	}
 	status := FetchQuorum(ctx, c.quorum, c.cfg.Controllers)
-	if i := slices.IndexFunc(status.Nodes, func(n Node) bool { return client.IsDenial(n.result.Err) }); i >= 0 && status.reference() == nil {
-		return advice.QuorumError(what, status.Nodes[i].result.Err)
+	if !slices.ContainsFunc(status.Nodes, Node.reachable) {
+		return status.whyUnusable(what)
 	}
 	var faults error
 	for _, wantActive := range []bool{true, false} {
@@ -212,12 +212,18 @@ func (c *Cluster) tryNodes(ctx context.Context, what string, send func(address s
 			faults = errors.Join(faults, err)
 		}
 	}
-	if faults == nil {
-		var reasons []string
-		for _, n := range status.Nodes {
-			reasons = append(reasons, n.Address+": "+n.Trouble)
-		}
-		return exit.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(reasons, "; "))
-	}
 	return advice.QuorumError(what, faults)
+}
+
+// whyUnusable says whether the nodes refuse this client or do not answer.
+func (s Quorum) whyUnusable(what string) error {
+	var reasons []string
+	for _, n := range s.Nodes {
+		if denial := client.DenialOf(n.result.Err); denial != nil {
+			return advice.QuorumError(what, denial)
+		}
+		reasons = append(reasons, n.Address+": "+n.Trouble)
+	}
+	return exit.Failed("check that the nodes run and that this machine can reach them, or pass other addresses with --controllers",
+		"%s: no answer from the quorum at %s", what, strings.Join(reasons, "; "))
 }

@@ -29,10 +29,8 @@ func (n Node) rejection() *Finding {
 	switch {
 	case n.reachable():
 		return nil
-	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED:
-		return finding.New(finding.Certificate, advice.Step{Fix: advice.NeedsCertificate}, "%s rejects this command: %s", n.name(), n.Trouble)
-	case client.IsDenial(n.result.Err):
-		return finding.New(finding.Certificate, advice.Step{Fix: cmp.Or(advice.ForCredentials(n.Trouble), advice.NeedsSuperUser)}, "%s rejects this command: %s", n.name(), n.Trouble)
+	case client.IsDenial(n.result.Err) || failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED:
+		return finding.New(finding.Certificate, advice.Step{Fix: advice.ForCredentials(n.result.Err)}, "%s rejects this command: %s", n.name(), n.Trouble)
 	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED:
 		return finding.New(finding.Certificate,
 			next("restart %s with its certificate and controller.tls=required; if the quorum has no TLS, add controller.tls=off to the file of --command-config", n.name()),
@@ -56,8 +54,7 @@ func (s Quorum) wrongID(n Node) *Finding {
 // rejected the other's certificate.
 func certificateProblem(from, to string, failure quorumv1.DialFailure, detail string) *Finding {
 	holder, verifier := to, from
-	if failure == quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE || failure == quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED ||
-		failure == quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA {
+	if client.RefusesCertificate(failure) {
 		holder, verifier = from, to
 	}
 	fix := next("check the certificate of %s with `skiff pki show`", holder)

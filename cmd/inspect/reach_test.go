@@ -28,13 +28,32 @@ func TestFindQuorumAcceptsOnlyTheQuorumOfTheBrokers(t *testing.T) {
 			}
 			cluster := New(cfg)
 			defer cluster.Close()
-			return cluster.FindQuorum(t.Context())
+			found, _, err := cluster.FindQuorum(t.Context())
+			return found, err
 		}
 		if got, err := find(c.Quorum); err != nil || !slices.Equal(got, configOf(c.Quorum).Controllers) {
 			t.Errorf("got %q (%v)", got, err)
 		}
 		if got, err := find(other.Quorum); err == nil || !strings.Contains(err.Error(), "belongs to cluster") {
 			t.Errorf("with another quorum at that address: got %q (%v)", got, err)
+		}
+	})
+}
+
+func TestFindQuorumWhileABrokerAndAQuorumNodeHang(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 3, 2, nil)
+		for _, name := range []string{"b1", c.Quorum.Others(c.Quorum.Active())[0].Name} {
+			c.Quorum.Net.Pause(name)
+			defer c.Quorum.Net.Resume(name)
+		}
+		cfg := configOf(c.Quorum)
+		cfg.Controllers, cfg.Brokers = nil, []string{"b1:9092", "b2:9092"}
+		cluster := New(cfg)
+		defer cluster.Close()
+		if found, _, err := cluster.FindQuorum(t.Context()); err != nil || len(found) != 3 {
+			t.Errorf("got %q (%v)", found, err)
 		}
 	})
 }

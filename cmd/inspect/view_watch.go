@@ -134,8 +134,8 @@ func (s Quorum) hasMostOf(addresses []string, cluster string) bool {
 func statusWithoutNodes(q Quorum) ViewStatus {
 	var reasons []string
 	for _, n := range q.Nodes {
-		if client.IsDenial(n.result.Err) {
-			return statusOfError(ViewRefused, advice.QuorumError("follow the metadata", n.result.Err))
+		if denial := client.DenialOf(n.result.Err); denial != nil {
+			return statusOfError(ViewRefused, advice.WithCredentialsFix(advice.QuorumError("follow the metadata", denial)))
 		}
 		reasons = append(reasons, n.Address+": "+cmp.Or(q.TroubleOf(n), n.State))
 	}

@@ -41,6 +41,8 @@ type Config struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// TLS has the CAs and the caller's certificate. It is nil for a plaintext quorum.
 	TLS *tlsfiles.Store
+	// StopOnCertificate makes a refused or missing certificate a denial, which ends a call. A node keeps trying instead.
+	StopOnCertificate bool
 	// Logger may be nil.
 	Logger hclog.Logger
 }

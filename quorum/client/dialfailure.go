@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/internal/tlsfiles"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -61,6 +63,9 @@ func DialFailureOf(err error) quorumv1.DialFailure {
 	if e, ok := errors.AsType[*DialError](err); ok {
 		return e.Failure
 	}
+	if e, ok := errors.AsType[*Error](err); ok && e.Dial != 0 {
+		return e.Dial
+	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return verificationFailure(e.Err)
 	}
@@ -80,6 +85,24 @@ func DialFailureOf(err error) quorumv1.DialFailure {
 		return quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED
 	}
 	return quorumv1.DialFailure_DIAL_FAILURE_UNSPECIFIED
+}
+
+// RefusesCertificate reports whether the peer does not accept the dialer's certificate.
+func RefusesCertificate(failure quorumv1.DialFailure) bool {
+	return slices.Contains([]quorumv1.DialFailure{
+		quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA,
+	}, failure)
+}
+
+// DenialOf returns the error of a call to one node as a denial, or nil. That includes a refused or missing certificate.
+func DenialOf(err error) *Error {
+	if failure := DialFailureOf(err); RefusesCertificate(failure) || failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED {
+		return &Error{Code: controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED, Message: "the quorum refuses this client: " + Reason(err), Dial: failure}
+	}
+	if IsDenial(err) {
+		return RefusalIn(err)
+	}
+	return nil
 }
 
 func verificationFailure(err error) quorumv1.DialFailure {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 // Error is a rejection by the quorum, or the result of a request that timed out.
@@ -19,6 +20,9 @@ type Error struct {
 	Message string
 	// ActiveController is host:port of the active controller according to the rejecting node. It may be empty.
 	ActiveController string
+
+	// Dial is set for a denial by [Config.StopOnCertificate].
+	Dial quorumv1.DialFailure
 
 	// foreignNode is set if the response came from a node of another cluster. The other nodes may still be the right ones.
 	foreignNode bool

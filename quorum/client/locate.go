@@ -176,6 +176,10 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 		case err != nil:
 			c.setReason(addr, Reason(err))
 			c.cfg.Logger.Trace("status request failed", "address", addr, "error", err)
+			// The active controller is the first to accept a certificate again, so every node must have had its turn.
+			if denial := DenialOf(err); denial != nil && c.cfg.StopOnCertificate && c.hasAskedAll() {
+				deliver(probeResult{addr: addr, rejection: denial})
+			}
 		case st.GetActive() && c.isSecondQuorum(ctx, st.GetLineage()):
 			c.setReason(addr, errSecondQuorum.Error())
 		case st.GetActive():

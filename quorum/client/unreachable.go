@@ -32,6 +32,12 @@ func (c *Client) setReason(addr, reason string) {
 	}
 }
 
+func (c *Client) hasAskedAll() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.reasons) >= len(c.known)
+}
+
 // reasonsText lists for each known address why it is not the active controller, for example
 // "localhost:9093: connection refused; localhost:9094: not initialised". It is empty before an address was asked.
 func (c *Client) reasonsText() string {

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -43,8 +44,8 @@ type finder struct {
 	// profile is the name of the profile in use, or empty. reportProfile is called through checkProfile.
 	profile       string
 	reportProfile func() error
-	// foundQuorum is set if controllers came from the brokers.
-	foundQuorum bool
+	// found are the addresses of the quorum that needQuorum has got from the brokers.
+	found []string
 	// clusterID is set by the first connection, so that all clients of one command use the same cluster.
 	clusterID string
 	// clientID is the client id that brokers see. It may be empty.
@@ -91,7 +92,7 @@ func (f *finder) find() (addresses, error) {
 		return addresses{}, err
 	}
 	if len(f.bootstrap) > 0 || len(f.controllers) > 0 {
-		return addresses{brokers: f.bootstrap, controllers: f.controllers}, nil
+		return addresses{brokers: f.bootstrap, controllers: slices.Concat(f.controllers, f.found)}, nil
 	}
 	if f.config != "" {
 		return f.fromConfig()
@@ -156,9 +157,36 @@ func (f *finder) withTimeout(cmd *cobra.Command) (context.Context, context.Cance
 	return context.WithTimeout(cmd.Context(), f.timeout)
 }
 
+// needQuorum asks the brokers for the quorum's addresses, if the flags name only brokers. Requests that brokers serve
+// still go to them, because the user's login and ACLs apply there.
+func (f *finder) needQuorum(ctx context.Context) error {
+	if !f.onlyBrokers() || f.found != nil {
+		return nil
+	}
+	cfg, err := f.clusterConfig()
+	if err != nil {
+		return err
+	}
+	cfg.ClientID = inspect.DoctorClientID
+	c := inspect.New(cfg)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, f.timeout/2)
+	defer cancel()
+	f.found, f.clusterID, err = c.FindQuorum(ctx)
+	return err
+}
+
+// openWithQuorum is like openCluster, for calls that need the quorum.
+func (f *finder) openWithQuorum(ctx context.Context) (*inspect.Cluster, error) {
+	if err := f.needQuorum(ctx); err != nil {
+		return nil, err
+	}
+	return f.openCluster()
+}
+
 // quorum returns a quorum client and its bootstrap addresses. It fails if the addresses lead to different clusters.
 func (f *finder) quorum(ctx context.Context) (*client.Client, []string, error) {
-	if err := f.checkRunning(); err != nil {
+	if err := cmp.Or(f.checkRunning(), f.needQuorum(ctx)); err != nil {
 		return nil, nil, err
 	}
 	c, controllers, err := f.anyQuorum()
@@ -254,7 +282,12 @@ func readCluster[T any](f *finder, call func(*inspect.Cluster) (inspect.Result[T
 	}
 	defer c.Close()
 	result, err := call(c)
-	f.clusterID = c.ClusterID()
+	if errors.Is(err, inspect.ErrOnlyBrokers) && f.onlyBrokers() && f.found == nil {
+		if err = f.needQuorum(context.Background()); err == nil {
+			return readCluster(f, call)
+		}
+	}
+	f.clusterID = cmp.Or(c.ClusterID(), f.clusterID)
 	printWarnings(f.stderr, result.Warnings)
 	return result.Value, err
 }

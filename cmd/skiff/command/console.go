@@ -103,7 +103,7 @@ func (f *finder) serveUntilQuorum(ctx context.Context, brokers *inspect.Cluster,
 		return err
 	}
 	brokers.Close()
-	access.Logger.Info("found the quorum", "controllers", strings.Join(f.controllers, ","))
+	access.Logger.Info("found the quorum", "controllers", strings.Join(f.found, ","))
 	cluster, err := f.openCluster()
 	if err != nil {
 		return err
@@ -123,22 +123,12 @@ const (
 	findQuorumPause = 10 * time.Second
 )
 
-// findQuorum sets --controllers if the flags name only brokers. It fails unless their quorum is readable.
+// findQuorum is like needQuorum, but lets the console move on to a new cluster at the same addresses.
 func (f *finder) findQuorum(ctx context.Context) error {
-	cluster, err := f.openCluster()
-	if err != nil {
-		return err
-	}
-	defer cluster.Close()
-	if cluster.HasQuorum() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, min(f.timeout, findQuorumTimeout))
+	ctx, cancel := context.WithTimeout(ctx, findQuorumTimeout)
 	defer cancel()
-	controllers, err := cluster.FindQuorum(ctx)
-	if err == nil {
-		f.controllers, f.foundQuorum = controllers, true
-	}
+	err := f.needQuorum(ctx)
+	f.clusterID = ""
 	return err
 }
 

@@ -22,7 +22,7 @@ func (f *finder) clusterFlags() (flags []string) {
 		}
 	}
 	switch fromEnv := os.Getenv("SKIFF_CONTROLLERS"); {
-	case f.profile != "" && !f.foundQuorum:
+	case f.profile != "":
 		add("profile", f.profile)
 	case len(f.bootstrap)+len(f.controllers) > 0:
 		add("bootstrap-server", strings.Join(f.bootstrap, ","))

@@ -19,7 +19,7 @@ func TestCommandsOfTheConsoleNameItsCluster(t *testing.T) {
 		"--config /b.properties": {config: "/b.properties"},
 		"--profile prod":         {profile: "prod", controllers: []string{"c:1"}, commandConfig: "/ops"},
 		"--bootstrap-server b:1 --controllers c:1,c:2 --command-config /app": {
-			profile: "app", foundQuorum: true, bootstrap: []string{"b:1"}, controllers: []string{"c:1", "c:2"}, commandConfig: "/app",
+			bootstrap: []string{"b:1"}, controllers: []string{"c:1", "c:2"}, commandConfig: "/app",
 		},
 	} {
 		if got := strings.Join(f.clusterFlags(), " "); got != want {
@@ -55,8 +55,8 @@ func TestConsoleFindsTheQuorumOfBrokersThatStartLater(t *testing.T) {
 			t.Fatal("the search has ended while the broker was down")
 		}
 		c.Start(c.Brokers[0])
-		if !<-found || len(c.f.controllers) != 1 {
-			t.Errorf("got the controllers %q, want one", c.f.controllers)
+		if !<-found || len(c.f.found) != 1 {
+			t.Errorf("got the controllers %q, want one", c.f.found)
 		}
 	})
 }

@@ -78,7 +78,7 @@ func (f *finder) dialQuorum(controllers []string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return client.New(client.Config{Controllers: controllers, TLS: store, Dial: f.dial})
+	return client.New(client.Config{Controllers: controllers, TLS: store, Dial: f.dial, StopOnCertificate: true})
 }
 
 // clientConfig returns the settings for package inspect, without addresses.

@@ -34,7 +34,7 @@ metrics and two profiles. It has no passwords, keys, tokens, records or logs. It
 of topics, groups, users and hosts.
 
 The command works on a broken cluster. It lists what it could not get and why, and ends within
---timeout (here 30s by default). With only --bootstrap-server, it omits the quorum's data.
+--timeout (here 30s by default).
 
 Without --admin, it tries the ports 9644 and 9645 on the host of each node. They listen on loopback
 by default; see admin.listeners. The default FILE is skiff-bundle-TIME.tar.gz; - is standard output.`
@@ -125,6 +125,9 @@ func (b *bundling) collect(ctx context.Context, progress *output.Progress) (data
 	o := bundle.Options{Admins: b.admins, Progress: func(done, total int) {
 		progress.Update(output.Task{Name: "collecting", Done: int64(done), Total: int64(total), Unit: "parts"})
 	}}
+	if err := b.f.needQuorum(ctx); err != nil {
+		fmt.Fprintln(progress, "warning:", err)
+	}
 	if o.Cluster, err = b.f.clusterConfig(); err != nil {
 		return nil, m, err
 	}

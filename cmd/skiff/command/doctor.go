@@ -40,7 +40,7 @@ Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 }
 
 func (f *finder) examine(ctx context.Context) (*inspect.Report, error) {
-	c, err := f.openCluster()
+	c, err := f.openWithQuorum(ctx)
 	if err != nil {
 		return nil, err
 	}

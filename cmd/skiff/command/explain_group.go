@@ -41,7 +41,7 @@ func (f *finder) explainGroup(cmd *cobra.Command, name string) error {
 	}
 	ctx, cancel = f.withTimeout(cmd)
 	defer cancel()
-	if c, unusable := f.openCluster(); unusable == nil && f.checkRunning() == nil {
+	if c, unusable := f.openWithQuorum(ctx); unusable == nil && f.checkRunning() == nil {
 		defer c.Close()
 		c.ExplainGroup(ctx, g, &e)
 	}

@@ -43,7 +43,7 @@ func profileCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a profile", Args: oneArg,
 		Long: `Create a profile. The command does not connect to the cluster. With --controllers, all commands
-work. With only --bootstrap-server, the commands for topics, records and groups work.`,
+work. With only --bootstrap-server, commands ask the brokers for the quorum's addresses.`,
 		Example: "  skiff profile create prod --controllers c1:9093,c2:9093,c3:9093 --command-config ops.properties --use\n" +
 			"  skiff profile create app --bootstrap-server b1:9092 --command-config app.properties",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

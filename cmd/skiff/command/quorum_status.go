@@ -17,7 +17,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, err := f.openCluster()
+			c, err := f.openWithQuorum(ctx)
 			if err != nil {
 				return err
 			}

@@ -52,7 +52,7 @@ func (f *finder) awaitMoves(cmd *cobra.Command, targets moveTargets) error {
 	f.timeout = min(f.timeout, movesRead)
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
-	c, err := f.openCluster()
+	c, err := f.openWithQuorum(ctx)
 	if err != nil {
 		return err
 	}
