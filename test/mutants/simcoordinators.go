@@ -10,7 +10,7 @@ var simulatedCoordinators = Suite{
 		before("brokerd/txn/state/end.go", "s.answerAfter(e, st)\n", "a deposed coordinator confirms an end",
 			"s.reply(e.pop().call, s.success(req, st.current()))\nreturn"),
 		unless("brokerd/partlog/marker.go", "&& %s {", "m.CoordinatorEpoch < last.coordinatorEpoch", "a deposed coordinator writes a marker"),
-		unless("brokerd/group/state/transaction.go", "&& %s:", "c.Connection < known.connection", "late offsets join the next transaction"),
+		unless("brokerd/group/state/transaction.go", "&& %s {", "s.Late(req.ProducerID, req.ProducerEpoch, c.Connection)", "late offsets join the next transaction"),
 		either("brokerd/group/state/offsets_pending.go", "(!exists || %s)", "old.position < o.position", "the later marker wins"),
 		unless("brokerd/shard/load.go", "if %s {", "h.IsTransactional()", "loaded offsets are never pending"),
 	},
