@@ -18,7 +18,7 @@ type PlanOptions struct {
 	Exclude, Dead []int32
 	// Replicas is the minimum replication factor. Partitions with more replicas keep them.
 	Replicas int
-	// ForcedOnly limits the plan to the moves that Exclude, Dead and Replicas require.
+	// ForcedOnly limits the plan to the moves that Exclude, Dead and Replicas require. Only those even out the leaders.
 	ForcedOnly bool
 	// Settled has the partitions that moved recently, and ManualTopics the topics that an operator places. Their
 	// replicas make only forced moves. Settled ones also leave a disk that is above DiskLimitPercent.
@@ -54,7 +54,7 @@ type Tolerance struct {
 //  2. No file system is above DiskLimitPercent.
 //  3. Each topic has equally many replicas on all brokers, give or take one.
 //  4. All brokers hold equally many bytes, within the tolerance.
-//  5. All brokers are the preferred leader equally often, within the tolerance.
+//  5. All brokers are the preferred leader equally often: in each topic give or take one, and in sum within the tolerance.
 //  6. The moves copy few bytes.
 //
 // The search changes a copy of the assignment, one or two replicas at a time. Only the difference between its start and
@@ -89,9 +89,7 @@ func Plan(img *fsm.Image, usage Usage, o PlanOptions) (*Proposal, error) {
 		p.eachPartition(p.placeForced) // it moves nothing, and notes the problems
 	}
 	p.eachPartition((*plannedPartition).keepPositions)
-	if !o.ForcedOnly {
-		p.levelLeaders()
-	}
+	p.levelLeaders()
 	return p.proposal(), nil
 }
 

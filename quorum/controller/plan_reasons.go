@@ -15,7 +15,7 @@ var moveOrder = [...]MoveCode{
 func (p *planner) proposal() *Proposal {
 	var byCode [len(moveOrder)][]plannedMove
 	total := 0
-	counts := make([]int, len(p.brokers))
+	counts, leaders := make([]int, len(p.brokers)), make([]int, len(p.brokers))
 	for _, t := range p.topics {
 		counted := false
 		for _, part := range t.parts {
@@ -23,10 +23,10 @@ func (p *planner) proposal() *Proposal {
 				continue
 			}
 			if !counted {
-				t.countBefore(counts)
+				t.countBefore(counts, leaders)
 				counted = true
 			}
-			code, text := p.explain(part, counts)
+			code, text := p.explain(part, counts, leaders)
 			rank := slices.Index(moveOrder[:], code)
 			byCode[rank], total = append(byCode[rank], plannedMove{part, text}), total+1
 		}
@@ -85,10 +85,12 @@ func (p *planner) summarize(out *Proposal) {
 	slices.SortFunc(out.Brokers, func(a, b BrokerPlan) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// countBefore counts the topic's current replicas on each broker.
-func (t *plannedTopic) countBefore(counts []int) {
+// countBefore counts the topic's current replicas and preferred leaders on each broker.
+func (t *plannedTopic) countBefore(counts, leaders []int) {
 	clear(counts)
+	clear(leaders)
 	for _, part := range t.parts {
+		leaders[part.from[0].index]++
 		for _, b := range part.from {
 			counts[b.index]++
 		}
@@ -97,7 +99,7 @@ func (t *plannedTopic) countBefore(counts []int) {
 
 // explain returns the most important rule that a move serves, and a sentence about the state before the plan. It looks
 // only at the result, because the search may have changed the move several times.
-func (p *planner) explain(part *plannedPartition, counts []int) (MoveCode, string) {
+func (p *planner) explain(part *plannedPartition, counts, leaders []int) (MoveCode, string) {
 	var left, added *plannedBroker
 	for _, b := range part.from {
 		if !part.isOn(b) && (left == nil || cmp.Or(p.urgency(part, b)-p.urgency(part, left), counts[b.index]-counts[left.index]) > 0) {
@@ -111,7 +113,7 @@ func (p *planner) explain(part *plannedPartition, counts []int) (MoveCode, strin
 	}
 	switch {
 	case added == nil:
-		return MoveLeaders, explainLeaders(part.from[0], part.to[0])
+		return MoveLeaders, explainLeaders(part, leaders)
 	case left != nil && left.gone == MoveBrokerDead:
 		return MoveBrokerDead, fmt.Sprintf("broker %d is dead and has %s", left.id, counted(left.before.Replicas, "replica"))
 	case left != nil && left.gone != "":
@@ -129,7 +131,11 @@ func (p *planner) explain(part *plannedPartition, counts []int) (MoveCode, strin
 }
 
 // explainLeaders gives the counts only if they explain the change. They may not if the plan has other moves too.
-func explainLeaders(old, next *plannedBroker) string {
+func explainLeaders(part *plannedPartition, leaders []int) string {
+	old, next := part.from[0], part.to[0]
+	if many, few := leaders[old.index], leaders[next.index]; many > few+1 {
+		return fmt.Sprintf("preferred leaders are being evened out: broker %d has %d of %s and broker %d has %d", old.id, many, part.topic.Name(), next.id, few)
+	}
 	if old.before.Leaders <= next.before.Leaders+1 {
 		return fmt.Sprintf("preferred leaders are being evened out: broker %d takes over from broker %d to make up for other moves", next.id, old.id)
 	}

@@ -58,6 +58,8 @@ type plannedTopic struct {
 	selected bool
 	// counts has the number of replicas on each broker, by index. It is nil for a small topic, to save memory.
 	counts []int32
+	// leaders is like counts, for preferred leaders. levelLeaders sets it.
+	leaders []int64
 	// spans has the counts that trim accepts, by index. It is nil until trim needs it.
 	spans []span
 }

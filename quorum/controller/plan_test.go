@@ -210,7 +210,7 @@ func TestEachMoveHasItsReason(t *testing.T) {
 		{"aab", [][]int32{{1, 2}}, PlanOptions{}, 0, `[1 3] rack_spread: 2 of the 2 replicas are in rack "a"`},
 		{"..", [][]int32{{1}}, PlanOptions{}, 10, "[2] disk_full: a disk of broker 1 is 90 % full; the limit is 80 %"},
 		{"..", [][]int32{{1}, {1}}, PlanOptions{}, 0, "[2] topic_spread: broker 1 has 2 replicas of foo and broker 2 has 0"},
-		{"..", [][]int32{{1, 2}, {1, 2}}, PlanOptions{}, 0, "[2 1] leaders_even: preferred leaders are being evened out: broker 1 has 2 and broker 2 has 0"},
+		{"..", [][]int32{{1, 2}, {1, 2}}, PlanOptions{}, 0, "[2 1] leaders_even: preferred leaders are being evened out: broker 1 has 2 of foo and broker 2 has 0"},
 	} {
 		f := newPlanFixture(t, c.racks)
 		f.topic("foo", len(c.lists), func(i int) (int64, []int32) { return 9 * planGiB, c.lists[i] })
@@ -428,6 +428,9 @@ func TestRandomPlansAreDeterministicAndFollowTheRules(t *testing.T) {
 			}
 			if counts := f.replicasOf(topic.Name()); len(racks) == 1 && !level(counts) {
 				t.Fatalf("run %d: %s has %v replicas", run, topic.Name(), counts)
+			}
+			if leaders := f.leadersOf(topic.Name()); len(racks) == 1 && !level(leaders) {
+				t.Fatalf("run %d: %s has %v leaders", run, topic.Name(), leaders)
 			}
 		}
 		for _, m := range f.plan(PlanOptions{}).Moves {

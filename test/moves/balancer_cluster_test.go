@@ -189,16 +189,17 @@ func (b *balanced) awaitEven(t *testing.T, brokers ...int32) {
 func (b *balanced) spreadOn(img *fsm.Image, brokers []int32) error {
 	for _, topic := range b.topics {
 		partitions, err := partitionsOf(img, topic.name)
-		replicas := map[int32]int{}
+		replicas, leaders := map[int32]int{}, map[int32]int{}
 		for _, id := range brokers {
-			replicas[id] = 0
+			replicas[id], leaders[id] = 0, 0
 		}
 		for _, p := range partitions {
+			leaders[p.Replicas[0]]++
 			for _, id := range p.Replicas {
 				replicas[id]++
 			}
 		}
-		if err := errors.Join(err, CheckReplicas(topic.name, replicas)); err != nil {
+		if err := errors.Join(err, CheckReplicas(topic.name, replicas), CheckReplicas(topic.name+" that are preferred leaders", leaders)); err != nil {
 			return err
 		}
 	}

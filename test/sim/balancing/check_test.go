@@ -136,6 +136,29 @@ func (k *checker) checkPlace(name string, p partition, bytes []int64) {
 	}
 }
 
+// checkLeaders checks that no broker could pass a leadership of the topic to one that has two fewer, also through other
+// brokers. If the replicas are even, the leaders then differ by at most one. Racks and small disks may prevent that.
+func (k *checker) checkLeaders(name string, topic []partition) {
+	leaders := make([]int, len(k.s.brokers))
+	for _, p := range topic {
+		leaders[p.replicas[0]]++
+	}
+	fewest := slices.Clone(leaders) // of the brokers that each one can reach
+	for range leaders {
+		for _, p := range topic {
+			for _, id := range p.replicas {
+				fewest[p.replicas[0]] = min(fewest[p.replicas[0]], fewest[id])
+			}
+		}
+	}
+	for id, n := range leaders {
+		if n > fewest[id]+1 {
+			k.misses = append(k.misses, fmt.Sprintf("the leaders are uneven: %s has %v", name, leaders))
+			return
+		}
+	}
+}
+
 // racksFill reports whether a broker has only replicas that would share a rack on any other broker. Racks matter more
 // than the limit of a disk.
 func (k *checker) racksFill(broker int) bool {
@@ -160,6 +183,7 @@ func (k *checker) checkEnd() float64 {
 				k.failIf(fmt.Errorf("a topic is uneven: %s has %v replicas", topicName(t), k.s.counts(topic)))
 			}
 		}
+		k.checkLeaders(topicName(t), topic)
 	}
 	for id, b := range k.s.brokers {
 		if bytes[id] > b.capacity/100*81 && !k.racksFill(id) { // reported sizes are up to 1 % too small
@@ -200,6 +224,7 @@ func TestEachCheckCanFail(t *testing.T) {
 		"the moves are incomplete":   func(k *checker) { k.s.brokers[0].dead = true; k.checkEnd() },
 		"the racks are not repaired": func(k *checker) { k.end[0][0].replicas = []int32{0, 2}; k.checkEnd() },
 		"a topic is uneven":          func(k *checker) { k.checkEnd() },
+		"the leaders are uneven":     func(k *checker) { k.checkEnd() },
 		"a disk stays full":          func(k *checker) { k.s.brokers[0].capacity = 200; k.checkEnd() },
 		"the bytes are uneven":       func(k *checker) { k.checkEnd() },
 		"too many bytes":             func(k *checker) { move(k, 0, 2, 3); k.moved += 100; k.checkEnd() },
