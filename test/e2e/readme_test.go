@@ -34,6 +34,9 @@ func TestFailoverOfTheReadmeNeedsOnlySkiff(t *testing.T) {
 		}
 		outputs = append(outputs, strings.TrimSpace(output))
 	}
+	if rows := regexp.MustCompile(`(?m)^(orders)?[ -]*[0-5] `).FindAllString(outputs[1], -1); len(rows) != 6 {
+		t.Errorf("want records in all 6 partitions, so that the killed broker leads some:\n%s", outputs[1])
+	}
 	if count := outputs[3]; count != "1000" && !strings.HasSuffix(count, "\n1000") { // a warning may precede it
 		t.Errorf("the consumer printed %q, want 1000", count)
 	}
