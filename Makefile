@@ -1,6 +1,6 @@
 # Run make without arguments to list the targets. Developers and .ci/run use the same targets.
-SHELL := bash
-.SHELLFLAGS := -euo pipefail -c
+# The flags are part of SHELL, because the make 3.81 of macOS ignores .SHELLFLAGS.
+SHELL := /usr/bin/env bash -euo pipefail
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 MAKEFLAGS += --no-builtin-rules --warn-undefined-variables

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"net"
@@ -17,14 +18,22 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
+// listenUnix returns a socket that, unlike TCP, delivers a close synchronously. Closing it removes its file. A path in
+// t.TempDir could exceed the 104 bytes that macOS allows.
+func listenUnix(t *testing.T) net.Listener {
+	t.Helper()
+	l, err := net.Listen("unix", "/tmp/skiff-"+rand.Text())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
 // serveAfterClose simulates a paused broker: the client sends req and closes its side of the connection before the
 // server reads from it. It returns the bytes that the server sent.
 func (ts *testServer) serveAfterClose(t *testing.T, req kmsg.Request) []byte {
 	t.Helper()
-	l, err := net.Listen("unix", t.TempDir()+"/s") // unlike TCP, it delivers the close synchronously
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := listenUnix(t)
 	defer l.Close()
 	client, err := net.Dial("unix", l.Addr().String())
 	if err != nil {

@@ -236,10 +236,7 @@ func TestShutdownResetsANewTLSConnection(t *testing.T) {
 // The closing alert of TLS must not hide the end of the stream.
 func TestAbandonedOverTLS(t *testing.T) {
 	ts := newTLSServer(t)
-	l, err := net.Listen("unix", t.TempDir()+"/s") // unlike TCP, it delivers the close synchronously
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := listenUnix(t)
 	defer l.Close()
 	near, dialErr := net.Dial("unix", l.Addr().String())
 	far, acceptErr := l.Accept()
@@ -252,7 +249,7 @@ func TestAbandonedOverTLS(t *testing.T) {
 	if err := errors.Join(server.handshake(t.Context()), <-sent); err != nil || server.abandoned() {
 		t.Fatalf("the connection is not open: %v", err)
 	}
-	_, err = client.Write(wire.FormatRequest(&kmsg.DeleteTopicsRequest{TopicNames: []string{"foo"}}, "c", 1))
+	_, err := client.Write(wire.FormatRequest(&kmsg.DeleteTopicsRequest{TopicNames: []string{"foo"}}, "c", 1))
 	if err := errors.Join(err, client.CloseWrite(), near.(*net.UnixConn).CloseWrite(), near.Close()); err != nil {
 		t.Fatal(err)
 	}

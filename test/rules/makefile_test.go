@@ -2,6 +2,8 @@ package rules_test
 
 import (
 	"io/fs"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -76,5 +78,20 @@ func TestRunScriptNamesTestsThatExist(t *testing.T) {
 		if !tests[name] {
 			t.Errorf("test/run.sh names %s, which does not exist", name)
 		}
+	}
+}
+
+// The make 3.81 of macOS always passes only -c to the shell. `make up` must not run an old binary there.
+func TestCompileErrorFailsMakeWithoutShellFlags(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs make")
+	}
+	tools := t.TempDir()
+	if err := os.WriteFile(filepath.Join(tools, "go"), []byte("#!/bin/sh\n[ $1 != build ] || { echo syntax error; exit 1; }\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.Command("make", "-C", root, "build", ".SHELLFLAGS=-c", "TOOLS="+tools).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "syntax error") {
+		t.Errorf("got %v, want the compiler's failure:\n%s", err, out)
 	}
 }

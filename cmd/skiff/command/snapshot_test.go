@@ -64,7 +64,7 @@ func TestSaveReplacesFilesOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(t, "file", []byte("old"))
-	for _, name := range []string{"pipe", "sub", "to-pipe", "new", "/dev/full"} {
+	for _, name := range []string{"pipe", "sub", "to-pipe", "new", os.DevNull} {
 		if code, _, stderr := skiff(t, "snapshot", "save", name, "--overwrite", "--controllers", "127.0.0.1:1"); code != exit.CodeUsage {
 			t.Errorf("%s: exit %d: %s", name, code, stderr)
 		}

@@ -44,7 +44,7 @@ func TestOnlyRegularFilesAreReplaced(t *testing.T) {
 			t.Errorf("%s: %q, %v, want %q", path, got, err, want)
 		}
 	}
-	if _, err := Target("/dev/full"); exit.CodeOf(err) != exit.CodeUsage {
+	if _, err := Target(os.DevNull); exit.CodeOf(err) != exit.CodeUsage {
 		t.Errorf("a device: %v", err)
 	}
 }
