@@ -131,6 +131,9 @@ suite() {
 		export SKIFF_TEST_CLIENTS
 		verbose 60m "${RUN:-.}" ./test/programs -slow
 		;;
+	long/registry) ## write and read Avro with the schema registry Karapace (needs pip and KARAPACE=docker, podman, or a Python that has it)
+		verbose 20m TestTheExampleOfTheSchemaRegistryPage ./test/programs -karapace "${KARAPACE:-docker}"
+		;;
 	long/screenshots) ## replace the screenshots in docs/images, and write one of every page of the console into bin/screenshots (needs chromium)
 		mkdir -p bin/screenshots
 		SKIFF_CI=1 verbose 20m . ./test/console -images "$PWD/docs/images" -screenshots "$PWD/bin/screenshots"
