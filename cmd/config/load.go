@@ -98,6 +98,20 @@ func Load(role Role, in Input) (*Values, error) {
 	return v, nil
 }
 
+// CheckSettings validates each KEY=VALUE of a Helm value on its own. It reads no secret file, because only the node has it.
+func CheckSettings(role Role, settings []string, origin string) error {
+	var in Input
+	for _, text := range settings {
+		key, value, _ := strings.Cut(text, "=")
+		name, isFile := strings.CutSuffix(key, secretFileSuffix)
+		if k, known := lookupKey(name); !isFile || !known || !k.Secret {
+			in.Flags = append(in.Flags, Setting{Key: key, Value: strings.TrimSpace(value), Source: Source{Kind: SourceHelm, Name: origin}})
+		}
+	}
+	_, err := Load(role, in)
+	return err
+}
+
 // misplaced returns a warning about the given keys that only the other role applies.
 func (v *Values) misplaced() []string {
 	var settings []Setting

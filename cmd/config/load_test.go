@@ -295,3 +295,18 @@ func TestMinISRAboveTheReplicationFactorIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestSettingsOfAnotherMachineAreCheckedWithoutItsFiles(t *testing.T) {
+	for setting, want := range map[string]string{
+		"log.retention.huors=1":           "unknown key",
+		"log.retention.hours=week":        "want a whole number",
+		"ssl.key.passwort.file=/missing":  "unknown key",
+		"ssl.key.password.file=/missing":  "",
+		"snapshot.archive.dir=/snapshots": "",
+	} {
+		err := CheckSettings(RoleBroker, []string{setting}, "values")
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", setting, err, want)
+		}
+	}
+}

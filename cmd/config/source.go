@@ -12,6 +12,8 @@ const (
 	SourceFile
 	SourceEnv
 	SourceFlag
+	// SourceHelm is a value of the Helm chart.
+	SourceHelm
 )
 
 // Source is where one value was found.
@@ -34,6 +36,8 @@ func (s Source) String() string {
 		return "env " + s.Name
 	case SourceFlag:
 		return "flag " + s.Name
+	case SourceHelm:
+		return "Helm value " + s.Name
 	case SourceDefault:
 		return "default"
 	}

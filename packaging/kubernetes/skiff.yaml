@@ -828,6 +828,12 @@ spec:
             - --brokers=3
             - --voters=3
             - --certificates=issued
+            - "--broker-config=auto.create.topics.enable=false"
+            - "--broker-config=default.replication.factor=3"
+            - "--broker-config=min.insync.replicas=2"
+            - "--quorum-config=balance.mode=auto"
+            - "--quorum-config=default.replication.factor=3"
+            - "--quorum-config=min.insync.replicas=2"
           env:
             - {name: SKIFF_CONTROLLERS, value: "skiff-quorum-1001.skiff-quorum.skiff.svc.cluster.local:9093,skiff-quorum-1002.skiff-quorum.skiff.svc.cluster.local:9093,skiff-quorum-1003.skiff-quorum.skiff.svc.cluster.local:9093"}
             - {name: SKIFF_COMMAND_CONFIG, value: /etc/skiff/tool/client.properties}

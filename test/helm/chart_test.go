@@ -2,9 +2,11 @@ package helm
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -92,6 +94,9 @@ func TestBadValuesFailWithTheirCause(t *testing.T) {
 		`config.default\.replication\.factor=1`:                "min.insync.replicas is 2",
 		"config.log.level=debug":                               "escape each dot",
 		"broker.config.listeners=A://:1":                       "sets the config key listeners itself",
+		`podLabels.app\.kubernetes\.io/name=a`:                 "remove it from podLabels",
+		"external.loadBalancerSourceRanges[0]=203.0.113.0/24":  "without external.type=LoadBalancer",
+		"quorum.snapshots.className=a":                         "without quorum.snapshots.size",
 		"external.type=NodePort":                               "external.host is",
 		"external.host=a.example.com":                          "no effect without external.type",
 		"external.type=LoadBalancer,external.host=a":           "put {id} into it",
@@ -99,6 +104,42 @@ func TestBadValuesFailWithTheirCause(t *testing.T) {
 	} {
 		if _, err := tryRender(t, values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
+		}
+	}
+}
+
+func TestValuesOfThePageRender(t *testing.T) {
+	page, err := os.ReadFile("../../docs/operate/kubernetes.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var manifests strings.Builder
+	for _, command := range regexp.MustCompile(`(?m)^helm .* --set (\S+)`).FindAllStringSubmatch(string(page), -1) {
+		manifests.WriteString(render(t, command[1]))
+	}
+	if want := `image: "registry.example/skiff:1"`; !strings.Contains(manifests.String(), want) {
+		t.Errorf("no command of the page gives %s", want)
+	}
+}
+
+func TestValuesReachTheirObjects(t *testing.T) {
+	manifests := render(t, "podLabels.team=a,broker.podLabels.team=b,broker.priorityClassName=high,quorum.priorityClassName=higher,"+
+		"broker.extraEnv[0].name=TZ,quorum.extraVolumes[0].name=disk,quorum.extraVolumeMounts[0].name=mount,quorum.snapshots.existingClaim=nfs,"+
+		`external.type=LoadBalancer,external.host=b\{id\},external.loadBalancerSourceRanges[0]=203.0.113.0/24,config.typo=1`)
+	for object, texts := range map[string][]string{
+		"StatefulSet skiff-broker": {"team:b", "priorityClassName:high ", "name:TZ"},
+		"StatefulSet skiff-quorum": {"team:a", "name:disk", "name:mount", "claimName:nfs", "mountPath:/snapshots ", "snapshot.archive.dir=/snapshots/"},
+		"Deployment skiff-admin":   {"team:a", "priorityClassName:higher"},
+		"Deployment skiff-console": {"team:a", "priorityClassName:higher"},
+		"Job skiff-prepare":        {"team:a", "--broker-config=typo=1", "--quorum-config=typo=1", "--quorum-config=balance.mode=auto"},
+		"Service skiff-external-3": {"loadBalancerSourceRanges:[203.0.113.0/24]"},
+	} {
+		kind, name, _ := strings.Cut(object, " ")
+		spec := fmt.Sprint(find(t, manifests, kind, name, "spec"))
+		for _, text := range texts {
+			if !strings.Contains(spec, text) {
+				t.Errorf("%s lacks %q in %s", object, text, spec)
+			}
 		}
 	}
 }

@@ -162,6 +162,7 @@ create_volumes() {
 		kind: StorageClass
 		metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
 		provisioner: kubernetes.io/no-provisioner
+		allowVolumeExpansion: true
 	END
 	for i in {1..60}; do
 		mkdir -p "volumes/$i"

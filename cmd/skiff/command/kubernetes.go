@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -27,9 +28,17 @@ func kubernetesCommand() *cobra.Command {
 }
 
 func kubernetesPrepare() *cobra.Command {
-	return releaseCommand("prepare", "Write the Secrets, and remove the nodes of surplus pods", func(ctx context.Context, r *kubernetes.Release) error {
+	var broker, quorum []string
+	cmd := releaseCommand("prepare", "Check the config, write the Secrets, and remove the nodes of surplus pods", func(ctx context.Context, r *kubernetes.Release) error {
 		return r.Prepare(ctx, time.Now())
 	})
+	cmd.Flags().StringArrayVar(&broker, "broker-config", nil, "`KEY=VALUE` of the brokers to check (repeatable)")
+	cmd.Flags().StringArrayVar(&quorum, "quorum-config", nil, "`KEY=VALUE` of the quorum nodes to check (repeatable)")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		return cmp.Or(config.CheckSettings(config.RoleBroker, broker, "config or broker.config"),
+			config.CheckSettings(config.RoleQuorum, quorum, "config or quorum.config"))
+	}
+	return cmd
 }
 
 func kubernetesMaintain() *cobra.Command {

@@ -2,6 +2,7 @@
 
 image:
   repository: localhost/skiff
+  # Quote a tag such as "1.0", or YAML reads it as a number.
   tag: latest
   pullPolicy: IfNotPresent
   # Names of Secrets with the credentials of the registry.
@@ -23,7 +24,7 @@ broker:
     auto.create.topics.enable: false
   # Names of Secrets to mount at /etc/skiff/secrets/NAME, for keys that end with .file.
   secrets: []
-  # Kubernetes refuses to change these two after the installation. An empty className selects the default class.
+  # An empty className selects the default class. To change these later, see "Enlarge the volumes".
   storage:
     size: 100Gi
     className: ""
@@ -31,6 +32,12 @@ broker:
     requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}
   podAnnotations: {}
+  podLabels: {}
+  # Further entries of the pod's env, volumes and volumeMounts.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
   affinity: {}
@@ -46,10 +53,23 @@ quorum:
   storage:
     size: 10Gi
     className: ""
+  # Hourly snapshots of the metadata on another volume. Set size or existingClaim to turn them on.
+  snapshots:
+    # Each quorum node gets a second volume of this size and class.
+    size: ""
+    className: ""
+    # All quorum nodes share this PersistentVolumeClaim, which needs the mode ReadWriteMany.
+    existingClaim: ""
   resources:
     requests: {cpu: 100m, memory: 512Mi}
     limits: {memory: 512Mi}
   podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  # The next three also apply to the admin pod, the console and the Job.
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
   affinity: {}
@@ -73,6 +93,8 @@ external:
   host: ""
   # For NodePort, the port of broker 1. Each further broker has the next port. Load balancers use port 9095.
   firstNodePort: 30001
+  # For LoadBalancer, the client networks to admit, such as 203.0.113.0/24. An empty list admits all.
+  loadBalancerSourceRanges: []
   # Annotations of each Service. {id} works in the values.
   annotations: {}
 
@@ -90,6 +112,9 @@ monitoring:
 networkPolicy:
   # Admit only the pods of this release to the quorum port.
   enabled: true
+
+# Further labels of all pods.
+podLabels: {}
 
 # The pod security context. On OpenShift, set the three ids to null.
 podSecurityContext:

@@ -35,6 +35,24 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
+{{/* A value as text. toJson prints large numbers without an exponent. */}}
+{{- define "skiff.text" -}}
+{{ kindIs "string" . | ternary . (toJson .) }}
+{{- end }}
+
+{{/* The labels of a component's pods. */}}
+{{- define "skiff.podLabels" -}}
+{{- $values := (first .).Values }}
+{{- $own := include "skiff.labels" . }}
+{{- $own }}
+{{- range $key, $value := mergeOverwrite dict ($values.podLabels | default dict) ((index $values (last .)).podLabels | default dict) }}
+  {{- if hasKey (fromYaml $own) $key }}
+    {{- fail (printf "the chart selects its pods by the label %s; remove it from podLabels" $key) }}
+  {{- end }}
+{{ $key | quote }}: {{ include "skiff.text" $value | quote }}
+{{- end }}
+{{- end }}
+
 {{/* The metadata of the object NAME-COMPONENT. */}}
 {{- define "skiff.metadata" -}}
 name: {{ include "skiff.name" (first .) }}-{{ last . }}

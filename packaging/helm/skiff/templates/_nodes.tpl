@@ -7,6 +7,19 @@ Nothing in a pod's template may depend on a number of replicas, or scaling would
 {{ eq (last .) "broker" | ternary 9645 9644 }}
 {{- end }}
 
+{{/* Not empty if the role has a volume for snapshots. */}}
+{{- define "skiff.snapshots" -}}
+{{ with index (first .).Values (last .) "snapshots" }}{{ or .size .existingClaim "" }}{{ end }}
+{{- end }}
+
+{{/* The volumes of each pod, as a JSON object from the name to the size and the className. */}}
+{{- define "skiff.claims" -}}
+{{- $values := index (first .).Values (last .) }}
+{{- $claims := dict "data" $values.storage }}
+{{- if ($values.snapshots).size }}{{ $claims = set $claims "snapshots" $values.snapshots }}{{ end }}
+{{- toJson $claims }}
+{{- end }}
+
 {{/*
 The keys of a node, as flags. The third argument has the role's own keys. Flags belong to the pod's revision, unlike a
 file in a ConfigMap. So if an update stops at a bad value, the other pods can still restart.
@@ -21,6 +34,9 @@ file in a ConfigMap. So if an update stops at a bad value, the other pods can st
   "refusal.stay" "true"
   "controller.tls" ($.Values.security.enabled | ternary "required" "off")) }}
 {{- $given := mergeOverwrite (deepCopy $.Values.config) (index $.Values $role "config" | default dict) }}
+{{- if include "skiff.snapshots" (list $ $role) }}
+  {{- $fixed = set $fixed "snapshot.archive.dir" "/snapshots/archive" }}
+{{- end }}
 {{- $defaults := dict }}
 {{- if eq $role "broker" }}
   {{- /* The internal topics grow to three replicas by themselves. They must not be weaker than the other topics. */}}
@@ -55,8 +71,8 @@ file in a ConfigMap. So if an update stops at a bad value, the other pods can st
   {{- else if or (kindIs "map" $value) (kindIs "slice" $value) }}
     {{- fail (printf "the config key %s has no single value; with --set, escape each dot of the key, as in --set 'config.log\\.level=debug'" $key) }}
   {{- else if not (kindIs "invalid" $value) }}
-    {{- /* toJson prints large numbers without an exponent, and Kubernetes reads $$ as $. */}}
-- {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$") | quote }}
+    {{- /* Kubernetes reads $$ as $. */}}
+- {{ printf "--set=%s=%s" $key (include "skiff.text" $value | replace "$" "$$") | quote }}
   {{- end }}
 {{- end }}
 {{- end }}
@@ -80,23 +96,25 @@ spec:
     matchLabels:
       {{- include "skiff.labels" . | nindent 6 }}
   volumeClaimTemplates:
+    {{- range $name, $storage := include "skiff.claims" . | fromJson }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
-      metadata: {name: data}
+      metadata: {name: {{ $name }}}
       spec:
         accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: {{ $values.storage.size }}}}
-        {{- with $values.storage.className }}
+        resources: {requests: {storage: {{ $storage.size }}}}
+        {{- with $storage.className }}
         storageClassName: {{ . | quote }}
         {{- end }}
+    {{- end }}
   template:
     metadata:
       labels:
-        {{- include "skiff.labels" . | nindent 8 }}
+        {{- include "skiff.podLabels" . | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: skiff
         {{- range $key, $value := $values.podAnnotations }}
-        {{ $key | quote }}: {{ $value | quote }}
+        {{ $key | quote }}: {{ include "skiff.text" $value | quote }}
         {{- end }}
     spec:
       {{- include "skiff.pod" $ | nindent 6 }}
@@ -132,6 +150,9 @@ env:
   # A running node finds new voters by itself, so a change of this list needs no restart.
   - name: SKIFF_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS
     valueFrom: {configMapKeyRef: {name: {{ include "skiff.name" $ }}-cluster, key: controllers}}
+  {{- range $values.extraEnv }}
+  - {{ toJson . }}
+  {{- end }}
 resources: {{ $values.resources | default dict | toJson }}
 # A broker is ready when it is back in its ISRs, and a quorum node when it votes. An update waits for that.
 readinessProbe:
@@ -161,6 +182,12 @@ volumeMounts:
   - {name: secret-{{ $i }}, mountPath: /etc/skiff/secrets/{{ $secret }}, readOnly: true}
   {{- end }}
   - {name: tmp, mountPath: /tmp}
+  {{- if include "skiff.snapshots" . }}
+  - {name: snapshots, mountPath: /snapshots}
+  {{- end }}
+  {{- range $values.extraVolumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
 {{- end }}
 
 {{- define "skiff.nodeVolumes" -}}
@@ -176,5 +203,11 @@ volumeMounts:
 {{- end }}
 {{- range $i, $secret := index $.Values (last .) "secrets" }}
 - {name: secret-{{ $i }}, secret: {secretName: {{ $secret | quote }}, defaultMode: 0440}}
+{{- end }}
+{{- with (index $.Values (last .) "snapshots").existingClaim }}
+- {name: snapshots, persistentVolumeClaim: {claimName: {{ . | quote }}}}
+{{- end }}
+{{- range index $.Values (last .) "extraVolumes" }}
+- {{ toJson . }}
 {{- end }}
 {{- end }}

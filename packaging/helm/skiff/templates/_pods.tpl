@@ -14,7 +14,7 @@ securityContext:
 {{- end }}
 
 {{- define "skiff.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+image: {{ printf "%s:%s" .Values.image.repository (include "skiff.text" .Values.image.tag) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
@@ -31,6 +31,9 @@ resources:
 
 {{/* The pods without data run wherever quorum nodes may run. */}}
 {{- define "skiff.placement" -}}
+{{- with .priorityClassName }}
+priorityClassName: {{ . | quote }}
+{{- end }}
 {{- with .nodeSelector }}
 nodeSelector: {{ toJson . }}
 {{- end }}
@@ -76,6 +79,13 @@ args:
   {{- end }}
   {{- if not $.Values.quorum.init }}
   - --no-init
+  {{- end }}
+  {{- range $role := eq (last .) "prepare" | ternary (list "broker" "quorum") list }}
+  {{- range $key, $value := mergeOverwrite (deepCopy $.Values.config) (index $.Values $role "config" | default dict) }}
+  {{- if not (kindIs "invalid" $value) }}
+  - {{ printf "--%s-config=%s=%s" $role $key (include "skiff.text" $value | replace "$" "$$") | quote }}
+  {{- end }}
+  {{- end }}
   {{- end }}
 env:
   - {name: SKIFF_CONTROLLERS, value: {{ include "skiff.controllers" $ | quote }}}

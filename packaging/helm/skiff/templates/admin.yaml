@@ -16,7 +16,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "skiff.labels" $admin | nindent 8 }}
+        {{- include "skiff.podLabels" $admin | nindent 8 }}
     spec:
       {{- include "skiff.pod" . | nindent 6 }}
       {{- with include "skiff.placement" .Values.quorum }}{{ trim . | nindent 6 }}{{ end }}

@@ -41,7 +41,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "skiff.labels" (list . "prepare") | nindent 8 }}
+        {{- include "skiff.podLabels" (list . "prepare") | nindent 8 }}
     spec:
       {{- include "skiff.pod" . | nindent 6 }}
       {{- with include "skiff.placement" .Values.quorum }}{{ trim . | nindent 6 }}{{ end }}

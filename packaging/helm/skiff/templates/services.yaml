@@ -53,6 +53,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ $external.type }}
+  {{- with $external.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   # A broker can lead some partitions while it catches up with others.
   publishNotReadyAddresses: true
   selector:
