@@ -11,6 +11,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // metadataLagMax is how long a broker may have outdated metadata. It normally applies a change within milliseconds.
@@ -102,7 +104,11 @@ func (b *probedBroker) isAwaited(img *fsm.Image) bool {
 }
 
 func (b *probedBroker) startFix() advice.Step {
-	fix := b.localFix.Or(next("start it, and read its log if it exits"))
+	fix := next("start it, and read its log if it exits")
+	if b.dialError != nil && client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED && b.health.GetExitError() == "" {
+		fix = next("check its machine and the network to it, and whether its process hangs; if it has stopped, %s", fix)
+	}
+	fix = b.localFix.Or(fix)
 	if d := firstFull(b.health); d != nil {
 		return next("first free space in %s, because a full broker cannot copy records; then %s", d.GetPath(), fix)
 	}

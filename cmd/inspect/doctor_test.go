@@ -241,7 +241,7 @@ func TestDoctorRemembersTheCertificateOfAStoppedBroker(t *testing.T) {
 	}{
 		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() - 1}, refused, finding.Certificate, "expired at"},
 		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, refused, finding.Certificate, "unknown authority"},
-		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, errors.New("timeout"), finding.NodeDown, "timeout"},
+		{&quorumv1.ListenerCertificate{ReloadError: "unknown authority"}, errors.New("timeout"), finding.NodeDown, "timeout\ncheck its machine and the network"},
 		{&quorumv1.ListenerCertificate{ExpiresMs: now.UnixMilli() + 1}, refused, finding.NodeDown, "does not answer"},
 	} {
 		b := &probedBroker{Broker: &fsm.Broker{ID: 2, Fenced: true}, dialError: c.dialError, healthAge: time.Hour}
