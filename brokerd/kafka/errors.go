@@ -31,7 +31,6 @@ var errorCodes = []errorCode{
 	{replica.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{replica.ErrNotEnoughReplicasAfterAppend, kerr.NotEnoughReplicasAfterAppend},
 	{replica.ErrRequestTimedOut, kerr.RequestTimedOut},
-	{replica.ErrConversionBacklog, kerr.RequestTimedOut}, // retriable
 	{replica.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
 	{replica.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{replica.ErrNotDeletable, kerr.PolicyViolation},

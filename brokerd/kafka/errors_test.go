@@ -64,7 +64,7 @@ func packageOf(err error) string {
 var sentinelValues = map[string][]error{
 	"replica": {
 		replica.ErrUnknownPartition, replica.ErrNotLeaderOrFollower, replica.ErrFencedLeaderEpoch, replica.ErrUnknownLeaderEpoch,
-		replica.ErrNotEnoughReplicas, replica.ErrNotEnoughReplicasAfterAppend, replica.ErrRequestTimedOut, replica.ErrConversionBacklog, replica.ErrOffsetOutOfRange,
+		replica.ErrNotEnoughReplicas, replica.ErrNotEnoughReplicasAfterAppend, replica.ErrRequestTimedOut, replica.ErrOffsetOutOfRange,
 		replica.ErrOffsetNotAvailable, replica.ErrNotDeletable, replica.ErrUnconfirmed, replica.ErrLeaderEpochNotAbove, replica.ErrStorage, replica.ErrNoSpace, replica.ErrUnreadable, replica.ErrClosed,
 	},
 	"partlog": {

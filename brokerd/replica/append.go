@@ -68,14 +68,16 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 		return Appended{}, err
 	}
 	h, stored, err := p.validate(records, ac)
+	if grown := min(int64(len(stored)-len(records)), growthMax(p.plainBytesMax)); err == nil && grown > 0 && p.growth != nil {
+		if !p.growth.TryAcquire(grown) {
+			// Wait without the converted batch. An error would let the producer's next batch overtake this one.
+			_ = p.growth.Acquire(context.Background(), grown) // only a context can make it fail
+			h, stored, err = p.validate(records, ac)
+		}
+		defer p.growth.Release(grown)
+	}
 	if err != nil {
 		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), err)
-	}
-	if grown := int64(len(stored) - len(records)); grown > 0 { // the request budget does not cover these bytes (I20)
-		defer p.grownBytes.Add(-grown)
-		if others := p.grownBytes.Add(grown) - grown; others > int64(cmp.Or(p.plainBytesMax, plainBytesMax)/4) {
-			return Appended{}, fmt.Errorf("append to %s: %w", p.name(), ErrConversionBacklog)
-		}
 	}
 	return p.write(stored, h.IsTransactional(), o)
 }

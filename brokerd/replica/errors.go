@@ -21,8 +21,6 @@ var (
 	ErrNotEnoughReplicasAfterAppend = errors.New("fewer in-sync replicas than min.insync.replicas after the append")
 	// ErrRequestTimedOut is returned when the deadline passed before the ISR had the records. They stay in the log.
 	ErrRequestTimedOut = errors.New("timed out waiting for the in-sync replicas")
-	// ErrConversionBacklog is returned when too many bytes that compression.type has added wait for a slow disk.
-	ErrConversionBacklog = errors.New("too many record batches that were converted to compression.type wait for the disk")
 	// ErrOffsetOutOfRange is returned when an offset is below the log's start or beyond what the caller may read.
 	ErrOffsetOutOfRange = errors.New("offset out of range")
 	// ErrOffsetNotAvailable is returned by ListOffset on a new leader until the high watermark reaches the offset at

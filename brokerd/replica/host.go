@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// host is what a Partition needs from its broker. The partitions of a directory share one. Only grownBytes changes.
+// host is what a Partition needs from its broker. The partitions of a directory share one. Its fields never change.
 type host struct {
 	// newView supplies the time and the metadata for the leader's decisions.
 	newView func(topicconfig.Settings) view
@@ -32,8 +32,9 @@ type host struct {
 	// plainBytesMax is Config.PlainBytesMax.
 	plainBytesMax int
 	tails         tailStore
-	// grownBytes is what compression.type has added to the record batches that wait for their write.
-	grownBytes atomic.Int64
+	// growth bounds the bytes that compression.type has added to record batches that wait for their write, because the
+	// request budget does not cover them (I20). It is nil under a PartitionDriver.
+	growth *semaphore.Weighted
 	// transacting is Manager.transacting. It is nil under a PartitionDriver.
 	transacting *sync.Map
 	// logger and repairs are nil under a PartitionDriver.
@@ -45,9 +46,13 @@ type host struct {
 func (m *Manager) newHost(d *directory) *host {
 	return &host{
 		newView: m.newView, directoryState: m.directoryState, isolated: m.isolated, requestFlush: d.committer.add,
+		growth:          semaphore.NewWeighted(growthMax(m.cfg.PlainBytesMax)),
 		flushLog:        func(l *partlog.Log) error { return d.journal.Flush(l) },
 		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
 		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting, logger: m.logger, repairs: m.repairs,
 		tails: tailStore{fs: cmp.Or[partlog.FS](m.cfg.Log.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},
 	}
 }
+
+// growthMax returns the size of host.growth for a value of host.plainBytesMax.
+func growthMax(plainBytes int) int64 { return int64(cmp.Or(plainBytes, plainBytesMax) / 4) }
