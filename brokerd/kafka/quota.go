@@ -18,6 +18,9 @@ const (
 	byteThrottleMax = 10 * time.Minute
 	// timeDebtMax is the same bound for request_percentage. It is shorter, because a stalled disk counts as work too.
 	timeDebtMax = time.Minute
+	// quotaWaitMax bounds the wait for the pause of another connection. It is half of the shortest default timeout of the
+	// common clients (franz-go), because the next producer of a user may have nothing to do with that pause.
+	quotaWaitMax = 10 * time.Second
 )
 
 // quotaUsage is what the current request of a connection counts against its client's quotas.
@@ -67,7 +70,7 @@ func (c *conn) awaitQuotas(key kmsg.Key, size int) {
 	quota, wait := u.timeShare, min(s.quotas.aboveCeiling(u.timeShare), s.limits.QuotaWindow)
 	if key == kmsg.Produce && !c.produced {
 		c.produced = true
-		if rest := s.quotas.unfinishedPause(u.byteRate); rest > wait {
+		if rest := min(s.quotas.unfinishedPause(u.byteRate), quotaWaitMax); rest > wait {
 			quota, wait, u.delayed = u.byteRate, rest, true
 		}
 	}

@@ -133,9 +133,9 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 						used.Add(int64(recordBytes(fetched)))
 					}
 				})
-				// Clients that keep their connections get this too: one request each.
+				// Clients that keep their connections get one request each too. These get one in each quotaWaitMax.
 				each := map[string]int64{"produce": 500_000, "produce nearly a burst with acks=0": 950_000}[name]
-				if times := float64(used.Load()) / 3_000_000; used.Load() > max(4_500_000, 4_000_000+each*int64(clients)) || times == 0 || times < 0.9 && clients == 1 {
+				if times := float64(used.Load()) / 3_000_000; used.Load() > max(4_500_000, 4_000_000+each*int64(1+4*(clients-1))) || times == 0 || times < 0.9 && clients == 1 {
 					t.Errorf("%s: %d clients got %.2f times the quota", name, clients, times)
 				}
 			})
@@ -145,6 +145,7 @@ func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
 
 // A request or a record batch cannot be split. Only one that exceeds 15 s of the quota lets a consumer get more than 1.5
 // times its quota, and then by no more than its own size. As in Kafka, a producer pauses after its request, not before.
+// With new connections it can send one request in each quotaWaitMax.
 func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
 	const rate = 10_000
 	for _, kB := range []int{35, 95, 125, 149, 250, 1000} {
@@ -165,7 +166,7 @@ func TestOnlyAnOversizedBatchExceedsTheQuota(t *testing.T) {
 						batches.Add(1)
 					}
 				})
-				most := map[string]int{fsm.ProducerByteRate: 40*rate + 1000*kB, fsm.ConsumerByteRate: 30*rate + max(15*rate, 1000*kB)}[key]
+				most := map[string]int{fsm.ProducerByteRate: max(40*rate, 3*1000*kB) + 1000*kB, fsm.ConsumerByteRate: 30*rate + max(15*rate, 1000*kB)}[key]
 				if got := int(batches.Load()) * 1000 * kB; got < 30*rate*9/10 || got > most {
 					t.Errorf("%s with batches of %d kB: %d bytes in 30 s, want at least 90 %% of the quota and at most %d", key, kB, got, most)
 				}
@@ -195,7 +196,7 @@ func TestProducersThatShareAQuotaAreServedAtOnce(t *testing.T) {
 	}
 }
 
-func TestANewConnectionFinishesThePauseAndHoldsNoMemory(t *testing.T) {
+func TestANewConnectionWaitsForThePauseAndHoldsNoMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
 		ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 10_000)
@@ -212,8 +213,8 @@ func TestANewConnectionFinishesThePauseAndHoldsNoMemory(t *testing.T) {
 		if synctest.Wait(); ts.Stats().InFlightBytes != 0 {
 			t.Errorf("the waiting request holds %d bytes", ts.Stats().InFlightBytes)
 		}
-		if err := <-result; err != nil || time.Since(begun).Truncate(time.Second) != 25*time.Second {
-			t.Errorf("got %v after %s, want success after 25 s", err, time.Since(begun))
+		if err := <-result; err != nil || time.Since(begun).Truncate(time.Second) != time.Second+quotaWaitMax {
+			t.Errorf("got %v after %s, want success after 11 s, although the pause has 25 s", err, time.Since(begun))
 		}
 	})
 }
