@@ -14,7 +14,7 @@ func TestANameInACommandStaysOneArgument(t *testing.T) {
 		"a` or `id":      `$'a\x60\x20or\x20\x60id' --dry-run`,
 		"billing\x00old": `$'billing\x5cx00old' --dry-run`,
 	} {
-		if got := Command("group delete", name, "--dry-run"); got != "skiff group delete "+want {
+		if got := Command("group delete", name, "--dry-run").String(); got != "skiff group delete "+want {
 			t.Errorf("%q: got %s, want %s", name, got, want)
 		}
 	}
