@@ -3,8 +3,11 @@ package brokerd
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -114,7 +117,8 @@ func (b *Broker) listenerCertificates() (list []*quorumv1.ListenerCertificate) {
 func (b *Broker) failedReplicas(img *fsm.Image) (list []*quorumv1.FailedReplica) {
 	for id, err := range b.replicas.FailedReplicas() {
 		if topic, ok := img.Topic(id.Topic); ok {
-			list = append(list, &quorumv1.FailedReplica{Topic: topic.Name(), PartitionId: id.Partition, Error: healthText(err)})
+			denied := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+			list = append(list, &quorumv1.FailedReplica{Topic: topic.Name(), PartitionId: id.Partition, Error: healthText(err), Denied: denied})
 		}
 	}
 	slices.SortFunc(list, func(a, b *quorumv1.FailedReplica) int {

@@ -24,7 +24,7 @@ func (b *Broker) refusingStates(img *fsm.Image) (list []refusal.Event) {
 			clients, key = "transactional producers", "transaction.state.log.replication.factor"
 		}
 		add(clients+" cannot start, because the replication factor of "+topic+" exceeds the number of usable brokers",
-			"start more brokers, or lower "+key+" and restart the brokers")
+			"start or resume more brokers; only if the cluster is meant to be this small, lower "+key+" and restart the brokers")
 	}
 	stats := b.transactions.Stats()
 	if stats.IDBytes > stats.IDBytesMax-stats.IDBytesMax/10 {

@@ -192,5 +192,5 @@ func refusalText(topic string, e *controllerv1.Error) string {
 	case fsm.TransactionsTopic:
 		key = "transaction.state.log.replication.factor"
 	}
-	return e.GetMessage() + "; start more brokers or lower " + key
+	return e.GetMessage() + "; start or resume more brokers; only if the cluster is meant to be this small, lower " + key
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"reflect"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -62,6 +63,9 @@ type authorization struct {
 // serve authorizes a request and calls the handler.
 func (a *api) serve(ctx context.Context, s *Server, c *call, req kmsg.Request) (kmsg.Response, error) {
 	c.guard, c.open, c.rights = &a.guard, s.isOpen(), access.Unrestricted()
+	if a.alters {
+		c.frame.subject.dryRun = fieldText(reflect.ValueOf(req).Elem(), "ValidateOnly") == "true"
+	}
 	if s.config.Authorizer != nil {
 		c.rights = s.config.Authorizer.Rights(authorizer.Client{Principal: c.conn.principal, Address: c.conn.address}, kmsg.NameForKey(a.key))
 		defer func() { c.frame.subject.denial = c.rights.Denial }()

@@ -20,6 +20,8 @@ type subject struct {
 	group, transactionalID string
 	// denial is the last operation that the ACLs denied, or nil.
 	denial *access.Event
+	// dryRun is set for validateOnly. Its errors are answers, and refuse nothing.
+	dryRun bool
 }
 
 // groupLookups are the requests for which GROUP_ID_NOT_FOUND is an answer, and not a refusal.
@@ -33,7 +35,7 @@ func (c *conn) refuse(reason string, fields ...any) {
 // reportErrors adds each error code of a response to the broker's refusals, once. Other brokers and `skiff doctor` report
 // the failures of their requests themselves.
 func (c *conn) reportErrors(header wire.RequestHeader, about subject, resp kmsg.Response) {
-	if isUnknownApiVersions(header) || header.ClientID == "skiff-doctor" || c.isFollower(header) ||
+	if about.dryRun || isUnknownApiVersions(header) || header.ClientID == "skiff-doctor" || c.isFollower(header) ||
 		header.Key == kmsg.AddPartitionsToTxn.Int16() && c.isTransactionPeer(header) {
 		return
 	}

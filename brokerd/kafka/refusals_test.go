@@ -1,6 +1,9 @@
 package kafka
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -10,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/internal/wire"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
 // refused counts the events of the reasons with a prefix.
@@ -53,4 +57,17 @@ func TestNoErrorOfAnyAPIIsSilent(t *testing.T) {
 			})
 		}
 	})
+}
+
+func TestTheErrorOfADryRunIsNoRefusal(t *testing.T) {
+	for _, dryRun := range []bool{true, false} {
+		ts := newTestServer(t, nil)
+		ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
+			return nil, errors.New("refused")
+		}
+		ask[*kmsg.CreateTopicsResponse](t, ts, &kmsg.CreateTopicsRequest{ValidateOnly: dryRun, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t"}}}, 7)
+		if got := fmt.Sprint(ts.refusals.Report()); strings.Contains(got, "principal=") == dryRun {
+			t.Errorf("with validateOnly=%t the refusals are %s", dryRun, got)
+		}
+	}
 }

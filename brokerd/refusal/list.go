@@ -212,7 +212,7 @@ func format(fields []any) (x example) {
 
 func cut(s string, n int) string {
 	if len(s) > n {
-		s = s[:n] + "..."
+		s = s[:n/2] + "..." + s[len(s)-n/2:] // an error ends with its cause
 	}
 	return strings.ToValidUTF8(s, "?")
 }

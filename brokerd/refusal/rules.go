@@ -62,7 +62,7 @@ func addLimits(add func(rule, ...string)) {
 	add(rule{problem, "if the error is about open files, raise the broker's limit (ulimit -n, LimitNOFILE)", "", true}, "cannot accept connections")
 	add(rule{note, "find the client that connects without logging in; the limit is a quarter of max.connections", "", true},
 		"connection closed: too many connections have not authenticated")
-	add(rule{fix: "raise the quota with `skiff quota set`, or reduce the client's load", command: "skiff quota list"}, "client throttled", "THROTTLING_QUOTA_EXCEEDED")
+	add(rule{fix: "raise the quota of that entity, or the default that applies to it, with `skiff quota set`, or reduce the client's load", command: "skiff quota list"}, "client throttled", "THROTTLING_QUOTA_EXCEEDED")
 	add(rule{fix: "send smaller requests; socket.request.max.bytes limits Produce, and other requests also have a fixed limit"}, "connection closed: bad frame size")
 	add(rule{fix: "correct what the error names, in the client's credentials or in the listener's settings"}, "authentication failed")
 	add(rule{fix: "use a client version and a feature that docs/use/protocol.md lists"}, "connection closed: API or version is not supported")
@@ -77,7 +77,7 @@ func addLimits(add func(rule, ...string)) {
 }
 
 func addErrorCodes(add func(rule, ...string)) {
-	add(rule{fix: "if the principal should have that right, grant it with `skiff acl add`, or remove the ACL that denies it", command: "skiff acl list"},
+	add(rule{fix: "if the principal should have that right, grant it with `skiff acl add`, or remove the ACL that denies it. A consumer needs Read and a producer Write; both include Describe", command: "skiff acl list"},
 		"TOPIC_AUTHORIZATION_FAILED", "GROUP_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED")
 	add(rule{level: routine, fix: "create the topic or the partition, or correct the client; auto.create.topics.enable decides whether clients can create topics by using them", command: "skiff topic list"},
 		"UNKNOWN_TOPIC_OR_PARTITION")

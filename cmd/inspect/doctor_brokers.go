@@ -121,7 +121,7 @@ func (b *probedBroker) problem(img *fsm.Image) *Finding {
 		return p
 	}
 	if b.Fenced && b.refusal != "" {
-		return finding.New(finding.Refused, next("correct that and start it again"), "the controller refuses to register %s: %s", b.name(), b.refusal)
+		return finding.New(finding.Refused, next("correct that, on this broker or on another one that the message names; then start %s again", b.name()), "the controller refuses to register %s: %s", b.name(), b.refusal)
 	}
 	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
 		return p
@@ -200,7 +200,8 @@ func (b *probedBroker) notes(img *fsm.Image, now time.Time) []*Finding {
 		notes = append(notes, finding.Note(finding.Unchecked, advice.Step{}, "%s has sent no recent health report, so its disks were not checked", b.name()))
 	}
 	if b.dialError != nil {
-		notes = append(notes, finding.Note(finding.Address, advice.Step{}, "%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
+		notes = append(notes, finding.Note(finding.Unchecked, next("if clients cannot either, check its advertised.listeners"),
+			"%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
 	}
 	if listener, expires := b.firstExpiry(); listener != "" {
 		notes = append(notes, expiryNote(b.name(), expires, now))

@@ -44,8 +44,11 @@ func (b *probedBroker) brokenDirectory() *Finding {
 func (b *probedBroker) offlineReplicas(img *fsm.Image) *Finding {
 	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
 		topic, n := failed[0].GetTopic(), failed[0].GetPartitionId()
-		return finding.New(finding.Disk, next("correct that, and check the disk; its log names any further replicas. %s", b.damageFix(img, topic, n)),
-			"%s cannot use its replica of %s-%d: %s", b.name(), topic, n, failed[0].GetError())
+		step := next("correct the limit or the permission that the error names; restart the broker if this finding stays")
+		if !failed[0].GetDenied() {
+			step = next("correct that, and check the disk; its log names any further replicas. %s", b.damageFix(img, topic, n))
+		}
+		return finding.New(finding.Disk, step, "%s cannot use its replica of %s-%d: %s", b.name(), topic, n, failed[0].GetError())
 	}
 	offline := 0
 	for id := range img.PartitionsOf(b.ID) {

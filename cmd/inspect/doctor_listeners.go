@@ -112,6 +112,10 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 		if p.dropped() && b.connectionRefusal() != nil {
 			continue // the broker reports the cause
 		}
+		if p.smallOnly {
+			return finding.New(finding.Address, next("check the MTU, the packet loss and the bandwidth between this machine and %s", p.Address()),
+				"listener %s of %s responds to a small request, but not to one of %d bytes: %v", p.Name, b.name(), probeBytes, p.err)
+		}
 		if p.err == nil || !s.worksElsewhere(p.Name) && (p.rejectsClient() || !s.isClientListener(p.Name)) {
 			continue
 		}

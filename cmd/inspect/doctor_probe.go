@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +23,9 @@ import (
 // Kafka's ids of the security protocols with TLS.
 const protocolSSL, protocolSASLSSL = 1, 3
 
+// probeBytes exceeds a jumbo frame, so a network that drops large packets drops the probe too.
+const probeBytes = 10_000
+
 // listenerProbe is the result of one connection to an advertised listener.
 type listenerProbe struct {
 	fsm.Listener
@@ -32,6 +36,8 @@ type listenerProbe struct {
 	// connected is set if the port has accepted the connection.
 	connected bool
 	err       error
+	// smallOnly is set if the listener responds to a small request, but not to one of probeBytes.
+	smallOnly bool
 	// expires is the end of the validity of the listener's certificate. It is zero if that was not seen.
 	expires time.Time
 	// holder is the holder of that certificate, or zero.
@@ -49,19 +55,13 @@ func (cfg Config) probeBroker(ctx context.Context, b *fsm.Broker) (probes []list
 	if len(b.Listeners) == 0 {
 		return nil, errors.New("it has no listener")
 	}
-	ctx, cancel := context.WithTimeout(ctx, hungAfter)
-	defer cancel()
 	own := cfg.ownListener(b)
 	probes = make([]listenerProbe, len(b.Listeners))
 	var all sync.WaitGroup
 	for i, l := range b.Listeners {
 		p := &probes[i]
 		p.Listener, p.own = l, i == own
-		all.Go(func() {
-			if p.err = cfg.probeListener(ctx, p); p.err != nil && ctx.Err() != nil {
-				p.err = fmt.Errorf("no response from %s within %s", l.Address(), hungAfter)
-			}
-		})
+		all.Go(func() { cfg.probe(ctx, p) })
 	}
 	all.Wait()
 	if first := probes[max(own, 0)]; !first.rejectsClient() {
@@ -70,9 +70,30 @@ func (cfg Config) probeBroker(ctx context.Context, b *fsm.Broker) (probes []list
 	return probes, dialError
 }
 
+// probe fills in p. It tries a small request only if a large one fails.
+func (cfg Config) probe(ctx context.Context, p *listenerProbe) {
+	try := func(size int, within time.Duration) (timedOut bool, err error) {
+		ctx, cancel := context.WithTimeout(ctx, within)
+		defer cancel()
+		if err = cfg.probeListener(ctx, p, size); err != nil && ctx.Err() != nil {
+			return true, fmt.Errorf("no response from %s within %s", p.Address(), hungAfter)
+		}
+		return false, err
+	}
+	var timedOut bool
+	if timedOut, p.err = try(probeBytes, hungAfter); !p.dropped() {
+		return
+	}
+	if _, err := try(1, hungAfter/8); err == nil {
+		if p.err = nil; timedOut { // once more, because the broker may only have paused
+			p.smallOnly, p.err = try(probeBytes, hungAfter)
+		}
+	}
+}
+
 // probeListener sends ApiVersions, which needs no login. On a TLS listener that the credentials are not meant for, it
 // only checks the broker's certificate.
-func (cfg Config) probeListener(ctx context.Context, p *listenerProbe) error {
+func (cfg Config) probeListener(ctx context.Context, p *listenerProbe, size int) error {
 	dial, store := cfg.Dial, cfg.Credentials.BrokerTLS
 	if dial == nil {
 		dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -96,7 +117,8 @@ func (cfg Config) probeListener(ctx context.Context, p *listenerProbe) error {
 			return err
 		}
 	}
-	_, err = wire.NewConn(conn, wire.Options{ClientID: DoctorClientID}).Request(ctx, kmsg.NewPtrApiVersionsRequest())
+	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "skiff", ClientSoftwareVersion: strings.Repeat("0", size)}
+	_, err = wire.NewConn(conn, wire.Options{ClientID: DoctorClientID}).Request(ctx, req)
 	return tlsfiles.Explain(err)
 }
 

@@ -53,7 +53,7 @@ func (b *probedBroker) refusalFinding(r *quorumv1.Refusal) *Finding {
 	if r.GetExample() != "" {
 		cause += ": " + r.GetExample()
 	}
-	step := advice.Step{Fix: r.GetFix()}.Or(next("correct what the message names; the log of %s or of the client may have more", b.name()))
+	step := advice.Step{Fix: r.GetFix()}.Or(next("the log of %s or of the client may have more", b.name()))
 	if len(r.GetCommand()) > 0 {
 		step = next("%s; see %s", step, advice.Args(r.GetCommand()))
 	}

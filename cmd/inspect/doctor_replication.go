@@ -150,7 +150,11 @@ func (c *partitionCounts) add(topic string, n int32, p fsm.Partition, minISR int
 // replication returns the problems of partitions with an incomplete ISR. A replica that has only just left is a note.
 func (s *brokerSurvey) replication(c partitionCounts, causes []*Finding) (problems []*Finding) {
 	if set := c.underMinISR; set.count > 0 {
-		problems = append(problems, finding.New(finding.Replication, next("run `skiff explain %s`", set.example),
+		step := next("run `skiff explain %s`", set.example)
+		if !blames(causes, c.missing[0]) { // otherwise that cause comes first
+			step = s.outOfSync(c.missing[0], set).Or(step)
+		}
+		problems = append(problems, finding.New(finding.Replication, step,
 			"%d partitions are below min.insync.replicas and refuse writes with acks=all; for example, the ISR of %s lacks broker %d",
 			set.count, set.example, c.missing[0]).Of(c.missing...))
 	}

@@ -1371,7 +1371,10 @@ type FailedReplica struct {
 	// partition_id of the partition.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// error is the cause.
-	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// denied is true if the operating system denies a file, because of its permissions or the open file limit. That is no
+	// sign of damage.
+	Denied        bool `protobuf:"varint,4,opt,name=denied,proto3" json:"denied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1425,6 +1428,13 @@ func (x *FailedReplica) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *FailedReplica) GetDenied() bool {
+	if x != nil {
+		return x.Denied
+	}
+	return false
 }
 
 // ReadMetadataRequest asks for the metadata.
@@ -1631,11 +1641,12 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x05 \x01(\x05R\vleaderEpoch\x12\x17\n" +
 	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\x12\x12\n" +
 	"\x04path\x18\a \x01(\tR\x04path\x12\x12\n" +
-	"\x04kept\x18\b \x01(\bR\x04kept\"^\n" +
+	"\x04kept\x18\b \x01(\bR\x04kept\"v\n" +
 	"\rFailedReplica\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\";\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x16\n" +
+	"\x06denied\x18\x04 \x01(\bR\x06denied\";\n" +
 	"\x13ReadMetadataRequest\x12$\n" +
 	"\x05as_of\x18\x01 \x01(\v2\x0f.quorum.v1.AsOfR\x04asOf\"*\n" +
 	"\x14ReadMetadataResponse\x12\x12\n" +
