@@ -1,6 +1,8 @@
 package brokerd
 
 import (
+	"fmt"
+
 	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -23,8 +25,15 @@ func (b *Broker) refusingStates(img *fsm.Image) (list []refusal.Event) {
 		if topic == fsm.TransactionsTopic {
 			clients, key = "transactional producers", "transaction.state.log.replication.factor"
 		}
-		add(clients+" cannot start, because the replication factor of "+topic+" exceeds the number of usable brokers",
-			"start or resume more brokers; only if the cluster is meant to be this small, lower "+key+" and restart the brokers")
+		fix := "start more brokers; only if the cluster is meant to be this small, lower " + key + " and restart the brokers"
+		for other := range img.Brokers() {
+			if other.Cordoned() {
+				fix = fmt.Sprintf("remove cordoned.log.dirs from broker %d and restart it, or start more brokers", other.ID)
+			} else if !other.AcceptsReplicas() {
+				fix = fmt.Sprintf("run `skiff broker resume %d`, or start more brokers", other.ID)
+			}
+		}
+		add(clients+" cannot start, because the replication factor of "+topic+" exceeds the number of usable brokers", fix)
 	}
 	stats := b.transactions.Stats()
 	if stats.IDBytes > stats.IDBytesMax-stats.IDBytesMax/10 {

@@ -42,10 +42,12 @@ func (s *Server) apiVersions(_ context.Context, c *call, req *kmsg.ApiVersionsRe
 		req.Version >= 5 && (req.ClusterID == nil) != (req.NodeID == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code
 	case req.ClusterID != nil && !s.isBroker(*req.ClusterID, req.NodeID):
+		if resp.ErrorCode = kerr.RebootstrapRequired.Code; c.header.ClientID == doctorClientID {
+			break
+		}
 		s.limited.Warn("client expected another broker", "client", c.peer, "listener", c.listener,
 			"expected_cluster", fmt.Sprintf("%.64s", *req.ClusterID), "expected_broker", req.NodeID, "cluster", s.config.ClusterID(), "broker", s.config.NodeID,
 			"fix", "if this repeats, check advertised.listeners and any load balancer")
-		resp.ErrorCode = kerr.RebootstrapRequired.Code
 	default:
 		resp.ApiKeys = s.advertised()
 		s.features(resp)

@@ -174,6 +174,7 @@ func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error)
 	}
 	begun := time.Now()
 	resp, err := c.handle(ctx, req)
+	c.reportUnanswered(ctx, req, begun)
 	pause := c.endUsage(resp)
 	if err != nil {
 		return 0, err
@@ -183,6 +184,7 @@ func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error)
 		c.respondLater(func() error {
 			defer req.frame.release()
 			complete(ctx)
+			c.reportUnanswered(ctx, req, begun)
 			req.api.counters.observe(time.Since(begun))
 			return c.respond(req, resp)
 		})

@@ -189,7 +189,7 @@ func (c *conn) endUsage(resp kmsg.Response) time.Duration {
 func (s *Server) countThrottle(q fsm.Quota, pause time.Duration) {
 	s.counters.throttled.Add(1)
 	s.counters.throttleNanoseconds.Add(int64(pause))
-	s.throttleLog.WarnKind(string(q.Key), "client throttled", "quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
+	s.throttleLog.WarnKind(q.Key, "client throttled", "quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
 }
 
 // recordBytes returns the size of the records that a response holds in memory.

@@ -2,9 +2,11 @@ package kafka
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +16,9 @@ import (
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/wire"
 )
+
+// doctorClientID marks the requests of `skiff doctor`.
+const doctorClientID = "skiff-doctor"
 
 // subject is what a request was about, as far as its response does not show that.
 type subject struct {
@@ -32,10 +37,19 @@ func (c *conn) refuse(reason string, fields ...any) {
 	c.server.refusals.Add(refusal.Event{Reason: reason, Fields: append(fields, "client", c.peer, "listener", c.listener)})
 }
 
+// reportUnanswered adds a request to the refusals if its connection has ended during a long wait. A consumer that stops
+// normally ends a shorter one.
+func (c *conn) reportUnanswered(ctx context.Context, req request, begun time.Time) {
+	if ctx.Err() != nil && time.Since(begun) > time.Second && !c.isFollower(req.header) {
+		c.refuse("the other side closed the connection while its request waited", "request", kmsg.NameForKey(req.header.Key),
+			"waited", time.Since(begun).Round(time.Millisecond), "client_id", req.header.ClientID)
+	}
+}
+
 // reportErrors adds each error code of a response to the broker's refusals, once. Other brokers and `skiff doctor` report
 // the failures of their requests themselves.
 func (c *conn) reportErrors(header wire.RequestHeader, about subject, resp kmsg.Response) {
-	if about.dryRun || isUnknownApiVersions(header) || header.ClientID == "skiff-doctor" || c.isFollower(header) ||
+	if about.dryRun || isUnknownApiVersions(header) || header.ClientID == doctorClientID || c.isFollower(header) ||
 		header.Key == kmsg.AddPartitionsToTxn.Int16() && c.isTransactionPeer(header) {
 		return
 	}

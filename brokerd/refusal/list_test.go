@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -89,7 +90,8 @@ func TestAFloodIsBoundedAndPrintable(t *testing.T) {
 	}
 	report := l.List.Report()
 	text := report[0].GetExample() + " " + report[1].GetExample() // with the overflow
-	if len(report) > reasonsMax || !strings.Contains(text, "limit=7") || strings.Contains(text, "hunter2") || strings.ContainsAny(text, "\x1b\n\xff\u202e`") {
+	if len(report) > reasonsMax || !strings.Contains(text, "limit=7") || strings.Contains(text, "hunter2") ||
+		!utf8.ValidString(text) || strings.ContainsAny(text, "\x1b\n\u202e`") {
 		t.Errorf("%d reasons, and the first has %q", len(report), text)
 	}
 }

@@ -71,6 +71,8 @@ func addLimits(add func(rule, ...string)) {
 	add(rule{level: problem, fix: "use fewer transactional ids, or " + moreMemory, command: "skiff txn list"},
 		"new transactional id rejected: ids use too much memory; lower transactional.id.expiration.ms", "transaction request rejected: open transactions use too much memory")
 	add(rule{level: routine, fix: "look for clients that transfer slowly, raise queued.max.request.bytes if it is set, or " + moreMemory}, "request waits for memory")
+	add(rule{level: routine, fix: "unless the client was stopped, compare that wait with its request timeout, and with the idle timeout of any proxy"},
+		"the other side closed the connection while its request waited")
 	add(rule{fix: "consumers still work, with larger requests; " + moreMemory}, "no memory for a fetch session")
 	add(rule{fix: "check that the producer runs; let it end transactions sooner, or raise its transaction.timeout.ms"}, "aborting a transaction after its timeout")
 	add(rule{level: problem}, "cannot flush a log; writes to its partition wait", "cannot write the high watermark checkpoint")

@@ -30,15 +30,15 @@ func KeepsEpoch(req kmsg.Request) bool {
 // FindFor is like Find, but delays a transactional call that may have been sent before the shard started. Its producer
 // may have retried it at another broker, which [Senders] cannot see. That producer has closed the connection, so ctx
 // ends and the result is nil (I28).
-func (s *Set) FindFor(ctx context.Context, key string, call *machine.Call) *Shard {
-	found := s.Find(key)
+func (set *Set) FindFor(ctx context.Context, key string, call *machine.Call) *Shard {
+	found := set.Find(key)
 	if found == nil || call.SentAfter.IsZero() || !call.SentAfter.Before(found.started) || !KeepsEpoch(call.Request) {
 		return found
 	}
 	if !sleep.For(ctx, closeWait) {
 		return nil
 	}
-	return s.Find(key)
+	return set.Find(key)
 }
 
 // Senders holds the newest connection of each recent producer. It outlives the shards of a coordinator, because a

@@ -90,6 +90,7 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupC
 	} else {
 		brokers.hanging, brokers.hangingError = c.findHanging(ctx, brokers)
 		brokers.addTo(r)
+		c.nameDeletions(ctx, brokers.image, r.Notes)
 		c.examineBalance(ctx, r)
 		faulty := slices.ContainsFunc(r.Problems, func(p *Finding) bool { return p.Blocks }) // the groups would only show its effects
 		if _, used := brokers.image.TopicByName(fsm.OffsetsTopic); used && groups != nil && !faulty {

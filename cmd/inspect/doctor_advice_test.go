@@ -2,13 +2,18 @@ package inspect
 
 import (
 	"context"
+	"errors"
 	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/wire"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -43,4 +48,50 @@ func TestADeniedFileIsNotTreatedAsDamage(t *testing.T) {
 	if fix := b.offlineReplicas(nil).Fix; !strings.Contains(fix, "limit") || strings.Contains(fix, "backup") {
 		t.Errorf("the advice is %q", fix)
 	}
+}
+
+func TestDoctorFindsAnAddressThatLeadsToAnotherBroker(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := configOf(replicatedCluster(t, 1, nil).Quorum)
+		dial := cfg.Dial
+		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return dial(ctx, strings.Replace(address, "b2:", "b1:", 1))
+		}
+		checkCause(t, examine(t, cfg).Problems, finding.Address, "broker 2 advertises b2:9092 for listener PLAINTEXT, but another broker")
+	})
+}
+
+func TestDoctorNamesWhyAConsumerGetsNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := replicatedCluster(t, 1, nil)
+		send := func(req kmsg.Request) error {
+			conn, err := configOf(c.Quorum).Dial(t.Context(), "b1:9092")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			_, err = wire.NewConn(conn, wire.Options{}).Request(ctx, req)
+			return err
+		}
+		fetch := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 5000, MinBytes: 1 << 20, MaxBytes: 1 << 20, Topics: []kmsg.FetchRequestTopic{
+			{Topic: "orders", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: ledBy(t, c, 1), PartitionMaxBytes: 1 << 20}}},
+		}}
+		for range 10 {
+			if send(fetch) == nil {
+				t.Fatal("the fetch did not wait")
+			}
+		}
+		if text := examine(t, configOf(c.Quorum)).text(); !strings.Contains(text, "while its request waited") {
+			t.Errorf("the report lacks the closed connections: %s", text)
+		}
+		if err := errors.Join(send(&kmsg.DeleteTopicsRequest{TopicNames: []string{"orders"}}),
+			send(&kmsg.MetadataRequest{Version: 4, Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("orders")}}})); err != nil {
+			t.Fatal(err)
+		}
+		checkDoctor(t, c, "", "", "topic orders was deleted", "skiff topic undelete orders")
+	})
 }

@@ -196,6 +196,10 @@ func (b *probedBroker) notes(img *fsm.Image, now time.Time) []*Finding {
 		return []*Finding{finding.Note(finding.Maintenance, s.Step, "%s", s.Cause)}
 	}
 	var notes []*Finding
+	if b.Cordoned() {
+		notes = append(notes, finding.Note(finding.Maintenance, next("to end that, remove the key and restart the broker"),
+			"%s gets no new replicas, because cordoned.log.dirs has all its directories", b.name()))
+	}
 	if b.current() == nil {
 		notes = append(notes, finding.Note(finding.Unchecked, advice.Step{}, "%s has sent no recent health report, so its disks were not checked", b.name()))
 	}

@@ -29,7 +29,7 @@ func (b *probedBroker) brokenDirectory() *Finding {
 	}
 	for _, d := range b.health.GetDirectories() {
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
-			return finding.New(finding.Disk, next("check the device and its mount; repair or replace it, then restart the broker"),
+			return finding.New(finding.Disk, next("correct what the error names: a permission, a missing file, the mount or the device; then restart the broker"),
 				"log directory %s of %s has failed: %s%s", d.GetPath(), b.name(), d.GetError(), when)
 		}
 		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_HUNG {

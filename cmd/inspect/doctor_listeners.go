@@ -3,7 +3,9 @@ package inspect
 import (
 	"cmp"
 	"crypto/x509"
+	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -112,6 +114,10 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 		if p.dropped() && b.connectionRefusal() != nil {
 			continue // the broker reports the cause
 		}
+		if errors.Is(p.err, errOtherBroker) && (s.worksElsewhere(p.Name) || s.isClientListener(p.Name)) {
+			return finding.New(finding.Address, next("check its advertised.listeners, and where DNS or a proxy sends that address; each broker needs its own"),
+				"%s advertises %s for listener %s, but %v", b.name(), p.Address(), p.Name, p.err)
+		}
 		if p.smallOnly {
 			return finding.New(finding.Address, next("check the MTU, the packet loss and the bandwidth between this machine and %s", p.Address()),
 				"listener %s of %s responds to a small request, but not to one of %d bytes: %v", p.Name, b.name(), probeBytes, p.err)
@@ -120,10 +126,24 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 			continue
 		}
 		return cmp.Or(certificateProblem("this command", b.name(), client.DialFailureOf(p.err), fmt.Sprintf("listener %s at %s: %v", p.Name, p.Address(), p.err)),
-			finding.New(finding.Address, next("check DNS and the firewall for %s, and advertised.listeners of %s", p.Address(), b.name()),
+			finding.New(finding.Address, next("check %s, and advertised.listeners of %s", networkChecks(p.Address(), client.DialFailureOf(p.err), p.connected), b.name()),
 				"%s runs, but clients on this machine cannot reach its listener %s at %s: %v", b.name(), p.Name, p.Address(), p.err))
 	}
 	return nil
+}
+
+// networkChecks lists only what can explain a failed connection. For example, DNS cannot if the address has no name.
+func networkChecks(address string, failure quorumv1.DialFailure, connected bool) string {
+	checks := "the firewall, the route and the bandwidth to " + address
+	if connected {
+		return "the load of that broker, and the bandwidth, the packet loss and any firewall or proxy on the way to " + address
+	} else if failure == quorumv1.DialFailure_DIAL_FAILURE_REFUSED {
+		checks = "the listening address and the firewall of " + address
+	}
+	if _, err := netip.ParseAddrPort(address); err != nil {
+		return "DNS, " + checks
+	}
+	return checks
 }
 
 // worksElsewhere reports whether this machine can use a listener on some brokers. A single broker on this machine does

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -26,9 +27,14 @@ const protocolSSL, protocolSASLSSL = 1, 3
 // probeBytes exceeds a jumbo frame, so a network that drops large packets drops the probe too.
 const probeBytes = 10_000
 
+var errOtherBroker = errors.New("another broker responds there")
+
 // listenerProbe is the result of one connection to an advertised listener.
 type listenerProbe struct {
 	fsm.Listener
+	// clusterID and broker say which broker must respond.
+	clusterID string
+	broker    int32
 	// own is set for the listener that this command's credentials would use.
 	own bool
 	// local is set if the listener is on this machine.
@@ -51,7 +57,7 @@ func (p listenerProbe) rejectsClient() bool {
 
 // probeBroker connects to every listener of a broker. dialError is the result for the first one with the protocol of
 // the credentials, or for the first of all.
-func (cfg Config) probeBroker(ctx context.Context, b *fsm.Broker) (probes []listenerProbe, dialError error) {
+func (cfg Config) probeBroker(ctx context.Context, clusterID string, b *fsm.Broker) (probes []listenerProbe, dialError error) {
 	if len(b.Listeners) == 0 {
 		return nil, errors.New("it has no listener")
 	}
@@ -60,7 +66,7 @@ func (cfg Config) probeBroker(ctx context.Context, b *fsm.Broker) (probes []list
 	var all sync.WaitGroup
 	for i, l := range b.Listeners {
 		p := &probes[i]
-		p.Listener, p.own = l, i == own
+		p.Listener, p.own, p.clusterID, p.broker = l, i == own, clusterID, b.ID
 		all.Go(func() { cfg.probe(ctx, p) })
 	}
 	all.Wait()
@@ -117,8 +123,13 @@ func (cfg Config) probeListener(ctx context.Context, p *listenerProbe, size int)
 			return err
 		}
 	}
-	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "skiff", ClientSoftwareVersion: strings.Repeat("0", size)}
-	_, err = wire.NewConn(conn, wire.Options{ClientID: DoctorClientID}).Request(ctx, req)
+	req := &kmsg.ApiVersionsRequest{
+		Version: 5, ClientSoftwareName: "skiff", ClientSoftwareVersion: strings.Repeat("0", size), ClusterID: &p.clusterID, NodeID: p.broker,
+	}
+	resp, err := wire.NewConn(conn, wire.Options{ClientID: DoctorClientID}).Request(ctx, req)
+	if versions, ok := resp.(*kmsg.ApiVersionsResponse); ok && err == nil && versions.ErrorCode == kerr.RebootstrapRequired.Code {
+		return errOtherBroker
+	}
 	return tlsfiles.Explain(err)
 }
 

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/advice"
 	"github.com/skiffmq/skiff/cmd/human"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -67,6 +69,24 @@ func (b *probedBroker) refusalFinding(r *quorumv1.Refusal) *Finding {
 	return f
 }
 
+// nameDeletions adds to the refusals of a missing topic that it was deleted. Creating it again would hide its records.
+// Without the history, a refusal stays as the broker has reported it.
+func (c *Cluster) nameDeletions(ctx context.Context, img *fsm.Image, notes []*Finding) {
+	ctx, cancel := context.WithTimeout(ctx, hungAfter)
+	defer cancel()
+	for _, f := range notes {
+		if _, exists := img.TopicByName(f.Topic); exists || f.Kind != finding.Refusal || fsm.CheckTopicName(f.Topic) != nil {
+			continue
+		}
+		history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{Topic: f.Topic, Newest: 1}))
+		deletes := func(c *quorumv1.HistoryChange) bool { return c.GetKind() == "topic" && c.GetSubject() == f.Topic }
+		if err == nil && len(history.List) > 0 && slices.ContainsFunc(history.List[0].GetChanges(), deletes) {
+			f.Cause += fmt.Sprintf("; topic %s was deleted at %s", f.Topic, time.UnixMilli(history.List[0].GetTimeMs()).UTC().Format(time.RFC3339))
+			f.Step = next("if that was a mistake, run `skiff topic undelete %s` before the name is used again; otherwise %s", f.Topic, f.Step)
+		}
+	}
+}
+
 // connectionRefusal returns the limit at which the broker refuses new connections now, or nil. b may be nil.
 func (b *probedBroker) connectionRefusal() *Finding {
 	if b == nil {
@@ -98,9 +118,9 @@ func (s *brokerSurvey) awaitRefusals(ctx context.Context, quorum *client.Client,
 	return err
 }
 
-// dropped reports whether the probe reached the port, and then failed for another reason than a certificate.
+// dropped reports whether the probe reached the port, and then failed for another reason than a certificate or a wrong broker.
 func (p listenerProbe) dropped() bool {
-	return p.connected && p.err != nil && certificateProblem("", "", client.DialFailureOf(p.err), "") == nil
+	return p.connected && p.err != nil && !errors.Is(p.err, errOtherBroker) && certificateProblem("", "", client.DialFailureOf(p.err), "") == nil
 }
 
 // failingTasks returns the background tasks of quorum nodes that fail. The quorum works without them.

@@ -61,7 +61,8 @@ func (s *brokerSurvey) links(known []*Finding) (list []*Finding) {
 func (b *probedBroker) fetchProblem(f *quorumv1.FetchFailure) *Finding {
 	leader, age := fmt.Sprint("broker ", f.GetLeaderId()), human.Duration(milliseconds(f.GetDurationMs()))
 	detail := fmt.Sprintf("%s (for %s)", cmp.Or(f.GetError(), "timed out"), age)
-	fix := next("check DNS and the firewall from %s to %s, and the log of %s", b.name(), f.GetAddress(), leader)
+	fix := next("read the log of %s; from %s, check %s", leader, b.name(),
+		networkChecks(f.GetAddress(), f.GetFailure(), f.GetStep() == quorumv1.FetchStep_FETCH_STEP_REQUEST))
 	if p := certificateProblem(b.name(), leader, f.GetFailure(), fmt.Sprintf("%s cannot connect to %s: %s", b.name(), f.GetAddress(), detail)); p != nil {
 		return p
 	}

@@ -147,7 +147,7 @@ func (c *Cluster) surveyBrokers(ctx context.Context, quorum *client.Client, stat
 	for b := range img.Brokers() {
 		p := &probedBroker{Broker: b, controller: status.ActiveID, localFix: status.local.Nodes[b.ID], localExit: status.local.Exits[b.ID]}
 		s.brokers = append(s.brokers, p)
-		probes.Go(func() { p.probes, p.dialError = c.cfg.probeBroker(ctx, b) })
+		probes.Go(func() { p.probes, p.dialError = c.cfg.probeBroker(ctx, img.ClusterID(), b) })
 		if b.Fenced && node.Active {
 			probes.Go(func() {
 				if resp, err := quorum.Diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &b.ID}); err == nil {
