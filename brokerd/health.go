@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -32,7 +33,10 @@ const (
 // reportHealth sends the health report to all quorum nodes until ctx is done (ADR 0087).
 func (b *Broker) reportHealth(ctx context.Context) {
 	var progress catchUp
-	for sleep.For(ctx, healthPause) {
+	for begun := time.Now(); sleep.For(ctx, healthPause); begun = time.Now() {
+		if late := time.Since(begun) - healthPause; late > healthPause {
+			b.refusals.Add(refusal.Event{Reason: "the process does not get the CPU in time", Fields: []any{"timer_late_by", late.Round(time.Millisecond)}})
+		}
 		select {
 		case <-time.After(healthInterval - healthPause):
 		case <-b.refusals.Began():

@@ -105,5 +105,8 @@ func (s *Server) coordinator(img *fsm.Image, c *call, name, key string) kmsg.Fin
 			return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: b.ID, Host: l.Host, Port: int32(l.Port)}
 		}
 	}
+	if b, ok := img.Broker(p.Leader); ok && !b.Fenced {
+		return noCoordinator(key, kerr.CoordinatorNotAvailable, fmt.Sprintf("the coordinator, broker %d, has no listener %s", b.ID, c.listener))
+	}
 	return noCoordinator(key, kerr.CoordinatorNotAvailable, fmt.Sprintf("partition %d of %s has no leader", id.Partition, name))
 }

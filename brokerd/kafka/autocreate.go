@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"strconv"
 	"sync"
 	"time"
 
@@ -100,7 +101,7 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 			a.mu.Unlock()
 		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
-			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", refusalText(t.GetName(), e))
+			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", a.refusalText(t.GetName(), e))
 			if fsm.IsInternalTopic(t.GetName()) {
 				sleep.For(ctx, refusalPause)
 			}
@@ -177,13 +178,18 @@ func (a *autoCreator) coordinatorTopicStatus(name string) string {
 	if e == nil || e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
 		return name + " is being created"
 	}
-	return "cannot create " + name + ": " + refusalText(name, e)
+	return "cannot create " + name + ": " + a.refusalText(name, e)
 }
 
 // refusalText returns the controller's message. If brokers are missing, it adds the key that asks for them.
-func refusalText(topic string, e *controllerv1.Error) string {
+func (a *autoCreator) refusalText(topic string, e *controllerv1.Error) string {
 	if e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR {
 		return e.GetMessage()
+	}
+	for b := range a.server.config.Image().Brokers() {
+		if !b.AcceptsReplicas() {
+			return e.GetMessage() + "; `skiff explain broker " + strconv.Itoa(int(b.ID)) + "` shows why that broker gets no replicas"
+		}
 	}
 	key := "default.replication.factor"
 	switch topic {
@@ -192,5 +198,5 @@ func refusalText(topic string, e *controllerv1.Error) string {
 	case fsm.TransactionsTopic:
 		key = "transaction.state.log.replication.factor"
 	}
-	return e.GetMessage() + "; start or resume more brokers; only if the cluster is meant to be this small, lower " + key
+	return e.GetMessage() + "; start more brokers; only if the cluster is meant to be this small, lower " + key
 }

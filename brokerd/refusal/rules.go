@@ -64,7 +64,8 @@ func addLimits(add func(rule, ...string)) {
 		"connection closed: too many connections have not authenticated")
 	add(rule{fix: "raise the quota of that entity, or the default that applies to it, with `skiff quota set`, or reduce the client's load", command: "skiff quota list"}, "client throttled", "THROTTLING_QUOTA_EXCEEDED")
 	add(rule{fix: "send smaller requests; socket.request.max.bytes limits Produce, and other requests also have a fixed limit"}, "connection closed: bad frame size")
-	add(rule{fix: "correct what the error names, in the client's credentials or in the listener's settings"}, "authentication failed")
+	add(rule{fix: "correct what the error names, in the client's credentials or in the listener's settings. A client that ends a TLS handshake, " +
+		"also with \"bad record MAC\", usually does not trust the broker's CA or host name"}, "authentication failed")
 	add(rule{fix: "use a client version and a feature that docs/use/protocol.md lists"}, "connection closed: API or version is not supported")
 	add(rule{level: problem, fix: "stop the clients with the most or the largest members, or " + moreMemory, command: "skiff group list"},
 		"group request rejected: members use too much memory")
@@ -73,6 +74,7 @@ func addLimits(add func(rule, ...string)) {
 	add(rule{level: routine, fix: "look for clients that transfer slowly, raise queued.max.request.bytes if it is set, or " + moreMemory}, "request waits for memory")
 	add(rule{level: routine, fix: "unless the client was stopped, compare that wait with its request timeout, and with the idle timeout of any proxy"},
 		"the other side closed the connection while its request waited")
+	add(rule{level: routine, fix: "check its CPU limit, and the load and the swapping of its machine"}, "the process does not get the CPU in time")
 	add(rule{fix: "consumers still work, with larger requests; " + moreMemory}, "no memory for a fetch session")
 	add(rule{fix: "check that the producer runs; let it end transactions sooner, or raise its transaction.timeout.ms"}, "aborting a transaction after its timeout")
 	add(rule{level: problem}, "cannot flush a log; writes to its partition wait", "cannot write the high watermark checkpoint")

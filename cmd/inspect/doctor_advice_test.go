@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/wire"
@@ -93,5 +94,27 @@ func TestDoctorNamesWhyAConsumerGetsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkDoctor(t, c, "", "", "topic orders was deleted", "skiff topic undelete orders")
+	})
+}
+
+func TestDoctorDoesNotTakeARebalanceForHealth(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := replicatedCluster(t, 1, func(cfg *brokerd.Config) { cfg.Groups.InitialRebalanceDelay = 5 * time.Minute })
+		for _, broker := range []string{"b1:9092", "b2:9092", "b3:9092"} { // one of them is the coordinator
+			conn, err := configOf(c.Quorum).Dial(t.Context(), broker)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = conn.Close() })
+			client := wire.NewConn(conn, wire.Options{Timeout: time.Hour})
+			if _, err := client.Request(t.Context(), &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			join := &kmsg.JoinGroupRequest{Group: "g", SessionTimeoutMillis: 300_000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}}
+			go func() { _, _ = client.Request(t.Context(), join) }() // it waits until the test ends
+		}
+		checkDoctor(t, c, "", "", "group g is rebalancing", "group.initial.rebalance.delay.ms")
 	})
 }

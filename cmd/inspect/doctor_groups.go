@@ -45,6 +45,11 @@ func (c *Cluster) sampleGroups(topic string) groupCheck {
 		brokers := c.reachedBrokers(s)
 		defer brokers.Close()
 		r, err := brokers.GroupMonitor(func(context.Context) *fsm.Image { return s.image }).list(ctx, func(*lag.Offset, time.Time) bool { return true })
+		for i := range r.Value { // one sample cannot show that a rebalance is short
+			if d := &r.Value[i].Diagnosis; d.Condition == lag.Rebalancing && !d.Problem {
+				d.Problem, d.Step = true, next("that is normal for some seconds; %s watches it", r.Value[i].Command("explain group", ""))
+			}
+		}
 		return GroupNotes(r, err, topic)
 	}
 }

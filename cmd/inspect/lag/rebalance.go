@@ -16,13 +16,16 @@ func (g *Group) checkRebalance() {
 	case statePreparing:
 		f.cause = "the coordinator waits for " + human.Count(len(g.Members), "member") + " to join again; the classic protocol does not show which of them is late"
 		f.fix = "find the consumer that is busy between two polls or has crashed; the coordinator removes it after its max.poll.interval.ms or session.timeout.ms"
+		if !slices.ContainsFunc(g.Offsets, func(o Offset) bool { return o.Lag != nil }) {
+			f.cause += "; a new group first waits for the brokers' group.initial.rebalance.delay.ms"
+		}
 	case stateCompleting:
 		f.cause = "all members have joined, and the coordinator waits for the assignment from the group's leader"
 		f.fix = "read the consumers' logs for errors of the assignor"
 	case stateAssigning:
 		f.cause = fmt.Sprintf("the coordinator has not assigned the partitions for group epoch %d", *g.Epoch)
-		f.fix = fmt.Sprintf("if that lasts longer than consumer.assignment.interval.ms, the groups on broker %d have used up their memory, which "+
-			"the metric skiff_broker_group_member_bytes shows; give the broker more memory, or stop unused consumers", g.Coordinator)
+		f.fix = fmt.Sprintf("if that lasts longer than consumer.assignment.interval.ms, check whether the groups on broker %d have used up their memory, which "+
+			"the metric skiff_broker_group_member_bytes shows; if so, give the broker more memory, or stop unused consumers", g.Coordinator)
 	default:
 		f.cause, f.fix = g.reconciling()
 		if !g.isRevoking() {
