@@ -3,6 +3,7 @@ package group
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"time"
 	"unicode/utf16"
@@ -109,12 +110,16 @@ func (c *Coordinator) Handle(ctx context.Context, group string, call machine.Cal
 	}
 	switch call.Request.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
-	default:
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.commitTimeout)
-		defer cancel()
+		return s.Submit(ctx, call)
 	}
-	return s.Submit(ctx, call)
+	limited, cancel := context.WithTimeout(ctx, c.commitTimeout)
+	defer cancel()
+	resp := s.Submit(limited, call)
+	if limited.Err() != nil && ctx.Err() == nil {
+		c.budget.log.Warn("group request reached offsets.commit.timeout.ms", "group", fmt.Sprintf("%.200s", group), "limit", c.commitTimeout,
+			"fix", "check the disks and the replication of __consumer_offsets, or raise that key")
+	}
+	return resp
 }
 
 // WriteMarker ends a transaction in a partition of the offsets topic, and waits for the in-sync replicas. The marker

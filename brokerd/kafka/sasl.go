@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -182,7 +183,9 @@ func (c *conn) logAuthenticationFailure(err error) bool {
 	failure, ok := errors.AsType[*authenticationError](err)
 	if ok {
 		c.security.failed.Add(1)
-		c.server.limited.WarnKind(failure.step, "authentication failed", "client", c.peer, "listener", c.listener, "error", failure)
+		// OpenSSL sends its alert without encryption, which Go reports as a wrong MAC.
+		text := strings.Replace(failure.Error(), "bad record MAC", "bad record MAC (usually a client that does not trust the broker's certificate)", 1)
+		c.server.limited.WarnKind(failure.step, "authentication failed", "client", c.peer, "listener", c.listener, "error", text)
 	}
 	return ok
 }

@@ -64,8 +64,7 @@ func addLimits(add func(rule, ...string)) {
 		"connection closed: too many connections have not authenticated")
 	add(rule{fix: "raise the quota of that entity, or the default that applies to it, with `skiff quota set`, or reduce the client's load", command: "skiff quota list"}, "client throttled", "THROTTLING_QUOTA_EXCEEDED")
 	add(rule{fix: "send smaller requests; socket.request.max.bytes limits Produce, and other requests also have a fixed limit"}, "connection closed: bad frame size")
-	add(rule{fix: "correct what the error names, in the client's credentials or in the listener's settings. A client that ends a TLS handshake, " +
-		"also with \"bad record MAC\", usually does not trust the broker's CA or host name"}, "authentication failed")
+	add(rule{fix: "correct what the error names, in the client's credentials and truststore or in the listener's settings"}, "authentication failed")
 	add(rule{fix: "use a client version and a feature that docs/use/protocol.md lists"}, "connection closed: API or version is not supported")
 	add(rule{level: problem, fix: "stop the clients with the most or the largest members, or " + moreMemory, command: "skiff group list"},
 		"group request rejected: members use too much memory")
@@ -92,7 +91,7 @@ func addErrorCodes(add func(rule, ...string)) {
 		"MESSAGE_TOO_LARGE":           "send smaller batches, or raise the topic's max.message.bytes (default: message.max.bytes); it also applies after the topic's compression.type, and a batch may decompress to a sixteenth of the broker's memory, at most 128 MiB",
 		"INVALID_TIMESTAMP":           "check the producer's clock, and the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms",
 		"INVALID_RECORD":              "correct the producer's records; its error has the reason, such as a malformed batch, max.decompressed.message.bytes, or no key with cleanup.policy=compact",
-		"OFFSET_OUT_OF_RANGE":         "the offset is not in the log; compare the consumer's position with the topic's retention.ms and retention.bytes, and check its auto.offset.reset",
+		"OFFSET_OUT_OF_RANGE":         "the offset is not in the log, for example after retention (retention.ms, retention.bytes), a trim or a new topic of that name; reset the consumer's offset, or check its auto.offset.reset",
 		"OFFSET_METADATA_TOO_LARGE":   "commit less metadata, or raise offset.metadata.max.bytes",
 		"INVALID_SESSION_TIMEOUT":     "set the consumer's session.timeout.ms between group.min.session.timeout.ms and group.max.session.timeout.ms",
 		"GROUP_MAX_SIZE_REACHED":      "use fewer or smaller members, or check group.max.size (group.consumer.max.size with group.protocol=consumer)",

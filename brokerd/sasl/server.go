@@ -36,7 +36,7 @@ var (
 	ErrUnavailable = errors.New("cannot check credentials")
 
 	errMalformed       = errors.New("malformed message")
-	errUnknownUser     = errors.New("unknown user")
+	errUnknownUser     = errors.New("unknown user, or the user has no credential for this mechanism")
 	errAuthorizationID = errors.New("the authorization id differs from the user name")
 )
 

@@ -203,9 +203,9 @@ func (b *probedBroker) notes(img *fsm.Image, now time.Time) []*Finding {
 	if b.current() == nil {
 		notes = append(notes, finding.Note(finding.Unchecked, advice.Step{}, "%s has sent no recent health report, so its disks were not checked", b.name()))
 	}
-	if b.dialError != nil {
+	if i := slices.IndexFunc(b.probes, func(p listenerProbe) bool { return p.err != nil && !p.rejectsClient() }); i >= 0 {
 		notes = append(notes, finding.Note(finding.Unchecked, next("if clients cannot either, check its advertised.listeners"),
-			"%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
+			"%s is not fenced, but this machine cannot reach it on listener %s at %s: %v", b.name(), b.probes[i].Name, b.probes[i].Address(), b.probes[i].err))
 	}
 	if listener, expires := b.firstExpiry(); listener != "" {
 		notes = append(notes, expiryNote(b.name(), expires, now))

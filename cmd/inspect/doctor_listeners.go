@@ -135,9 +135,12 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 // networkChecks lists only what can explain a failed connection. For example, DNS cannot if the address has no name.
 func networkChecks(address string, failure quorumv1.DialFailure, connected bool) string {
 	checks := "the firewall, the route and the bandwidth to " + address
-	if connected {
+	switch {
+	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED:
+		return "the security protocol, ssl.enabled.protocols and ssl.cipher.suites of " + address
+	case connected:
 		return "the load of that broker, and the bandwidth, the packet loss and any firewall or proxy on the way to " + address
-	} else if failure == quorumv1.DialFailure_DIAL_FAILURE_REFUSED {
+	case failure == quorumv1.DialFailure_DIAL_FAILURE_REFUSED:
 		checks = "the listening address and the firewall of " + address
 	}
 	if _, err := netip.ParseAddrPort(address); err != nil {

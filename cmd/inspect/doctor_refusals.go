@@ -69,20 +69,26 @@ func (b *probedBroker) refusalFinding(r *quorumv1.Refusal) *Finding {
 	return f
 }
 
-// nameDeletions adds to the refusals of a missing topic that it was deleted. Creating it again would hide its records.
+// nameDeletions adds to the refusals of a topic that it was deleted. Creating it again would hide its records.
 // Without the history, a refusal stays as the broker has reported it.
 func (c *Cluster) nameDeletions(ctx context.Context, img *fsm.Image, notes []*Finding) {
 	ctx, cancel := context.WithTimeout(ctx, hungAfter)
 	defer cancel()
 	for _, f := range notes {
-		if _, exists := img.TopicByName(f.Topic); exists || f.Kind != finding.Refusal || fsm.CheckTopicName(f.Topic) != nil {
+		if f.Kind != finding.Refusal || fsm.CheckTopicName(f.Topic) != nil {
 			continue
 		}
-		history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{Topic: f.Topic, Newest: 1}))
-		deletes := func(c *quorumv1.HistoryChange) bool { return c.GetKind() == "topic" && c.GetSubject() == f.Topic }
-		if err == nil && len(history.List) > 0 && slices.ContainsFunc(history.List[0].GetChanges(), deletes) {
-			f.Cause += fmt.Sprintf("; topic %s was deleted at %s", f.Topic, time.UnixMilli(history.List[0].GetTimeMs()).UTC().Format(time.RFC3339))
-			f.Step = next("if that was a mistake, run `skiff topic undelete %s` before the name is used again; otherwise %s", f.Topic, f.Step)
+		history, _ := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{Topic: f.Topic, Newest: 2})) // a client may have created it again
+		deletes := func(c *quorumv1.HistoryChange) bool {
+			return c.GetKind() == "topic" && c.GetSubject() == f.Topic && c.GetAfter() == ""
+		}
+		if i := slices.IndexFunc(history.List, func(e *quorumv1.HistoryEvent) bool { return slices.ContainsFunc(e.GetChanges(), deletes) }); i >= 0 {
+			f.Cause += fmt.Sprintf("; topic %s was deleted at %s", f.Topic, time.UnixMilli(history.List[i].GetTimeMs()).UTC().Format(time.RFC3339))
+			if _, exists := img.TopicByName(f.Topic); exists {
+				f.Cause += ", and exists again"
+			} else {
+				f.Step = next("if that was a mistake, run `skiff topic undelete %s` before the name is used again; otherwise %s", f.Topic, f.Step)
+			}
 		}
 	}
 }

@@ -155,7 +155,7 @@ func (g *Group) commitsWithoutMembers() bool {
 func (g *Group) checkEmpty() {
 	waiting := g.where((*Offset).waits)
 	if len(waiting) == 0 {
-		cause := "no consumer is running"
+		cause := "no consumer has joined"
 		if g.Omitted == (Omitted{}) {
 			cause += ", and no record is waiting"
 		}
@@ -164,8 +164,8 @@ func (g *Group) checkEmpty() {
 	}
 	g.Diagnosis.Provisional = g.ProtocolType == "" && g.Trend == nil
 	g.Diagnosis.add(symptom{
-		condition: WithoutMembers, cause: "no consumer is running, and the lag is " + human.Count(*g.Lag, "record") + g.Omitted.suffix(),
-		fix: "start the group's consumers; if the group is no longer used, run `" + g.Command("group delete", "").String() + "`",
+		condition: WithoutMembers, cause: "no consumer has joined, and the lag is " + human.Count(*g.Lag, "record") + g.Omitted.suffix(),
+		fix: "start the group's consumers, unless they assign partitions themselves; if the group is no longer used, run `" + g.Command("group delete", "").String() + "`",
 	})
 }
 

@@ -16,9 +16,6 @@ func (g *Group) checkRebalance() {
 	case statePreparing:
 		f.cause = "the coordinator waits for " + human.Count(len(g.Members), "member") + " to join again; the classic protocol does not show which of them is late"
 		f.fix = "find the consumer that is busy between two polls or has crashed; the coordinator removes it after its max.poll.interval.ms or session.timeout.ms"
-		if !slices.ContainsFunc(g.Offsets, func(o Offset) bool { return o.Lag != nil }) {
-			f.cause += "; a new group first waits for the brokers' group.initial.rebalance.delay.ms"
-		}
 	case stateCompleting:
 		f.cause = "all members have joined, and the coordinator waits for the assignment from the group's leader"
 		f.fix = "read the consumers' logs for errors of the assignor"
