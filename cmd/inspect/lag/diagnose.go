@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/advice"
@@ -328,8 +329,9 @@ func (g *Group) checkUnknown() {
 		g.Diagnosis.Provisional = g.Diagnosis.Provisional || len(g.Members) > 0 && g.Time.Sub(g.stateSince) < Patience
 		g.Diagnosis.add(symptom{
 			condition: WithoutCommits, command: g.Command("group describe", ""),
-			cause: "the group has committed nothing in " + partitionNames(list) + ", so it is unknown which of those records it has read",
-			fix:   "check that the consumers run and commit; without a commit, auto.offset.reset decides whether a new consumer reads all these records or none",
+			cause: "the group has no committed offset in " + partitionNames(list) + ", so it is unknown which of those records it has read",
+			fix: "check that the consumers run and commit, and whether offsets.retention.minutes has removed older commits; " +
+				"without a commit, auto.offset.reset decides whether a new consumer reads all these records or none",
 		})
 	}
 }
@@ -383,6 +385,9 @@ func (g Group) Finding() *finding.Finding {
 	cause := "its lag is " + g.LagText()
 	if len(d.Because) > 0 {
 		cause = d.Because[0]
+	}
+	if d.Condition == WithoutCommits { // that is often only the effect, for example of a rebalance
+		cause = strings.Join(d.Because, "; ")
 	}
 	f := finding.Note(finding.Group, d.Step, "group %s %s: %s", advice.ShellQuote(g.Group), d.Condition.Predicate(), cause)
 	if f.Group = g.Group; !d.Problem {

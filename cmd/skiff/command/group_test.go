@@ -111,7 +111,7 @@ func TestExplainGroupNamesTheMember(t *testing.T) {
 			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck", "member first on", "records wait in orders-0", "--partition 0 --from 1")
 
 			c.must(nil, first.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 2}))
-			c.explains("billing", exit.CodeUnhealthy, "without commits", "committed nothing in orders-1")
+			c.explains("billing", exit.CodeUnhealthy, "without commits", "no committed offset in orders-1")
 			c.must(nil, first.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Partition: 1}))
 			c.produce("orders", 0, 0)
 			c.explains("billing", exit.CodeOK, "healthy; the lag is 1 record", "!watching")
