@@ -244,7 +244,7 @@ func TestStaticValuesAreValidated(t *testing.T) {
 
 // FuzzValidate checks that Effective returns every value that Validate accepts.
 func FuzzValidate(f *testing.F) {
-	for _, seed := range [][2]string{{RetentionMs, "-1"}, {UncleanLeaderElectionEnable, "tRuE"}, {CleanupPolicy, "delete,,"}, {"x", ""}} {
+	for _, seed := range [][2]string{{RetentionMs, "-1"}, {UncleanLeaderElectionEnable, "tRuE"}, {CleanupPolicy, "delete,,"}, {CleanupPolicy, " "}, {"x", ""}} {
 		f.Add(seed[0], seed[1])
 	}
 	f.Fuzz(func(t *testing.T, name, value string) {
@@ -252,7 +252,7 @@ func FuzzValidate(f *testing.F) {
 			return
 		}
 		img := image(t, map[string]string{name: value}, nil)
-		if v, ok := Effective(img, nil, "foo", name); !ok || v.Value != value || v.Source != SourceTopic {
+		if v, ok := Effective(img, nil, "foo", name); !ok || v.Value != strings.TrimSpace(value) || v.Source != SourceTopic { // Kafka trims too
 			t.Errorf("%s=%q is accepted and in force as %+v", name, value, v)
 		}
 		Of(img, nil, "foo")

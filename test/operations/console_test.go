@@ -49,7 +49,7 @@ func TestUpEndsWithTheAddressOfAConsoleThatOutlivesTheNodes(t *testing.T) {
 		t.Errorf("a login against a cluster without users: %v", err)
 	}
 	c.Kill("b1")
-	awaitPage(t, c.Console(), http.StatusOK, "skiff node restart b1 --data "+c.Dir())
+	awaitPage(t, c.Console(), http.StatusOK, strings.Join([]string{"skiff", "node", "restart", "b1", "--data", c.Dir()}, "</span> <span>"))
 	c.Kill("c1")
 	awaitPage(t, c.Console(), http.StatusOK, "The cluster has been unreachable")
 }

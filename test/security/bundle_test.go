@@ -135,7 +135,8 @@ func TestBundleOfASecuredClusterHasNoSecret(t *testing.T) {
 			"broker-1/config.json": "https://(hidden)@keys.example", "broker-1/metrics.txt": "go_goroutines", "quorum-101/status.json": "Leader",
 		}},
 		{[]string{"--bootstrap-server", c.BootstrapServers()[0], "--command-config", c.Secrets().PasswordConfig()}, map[string]string{
-			"topics.json": "orders", "broker-1/dynamic-config.json": "log.retention.ms", "output": "history.json",
+			"topics.json": "orders", "broker-1/dynamic-config.json": "log.retention.ms", "output": "missing",
+			"history.json": "user ops", // the file also has a certificate, and the broker names the quorum
 		}},
 	} {
 		files := collectBundle(t, c, run.flags...)
