@@ -16,8 +16,6 @@ type CleanPolicy struct {
 	UpTo int64
 	// MinLag is min.compaction.lag.ms. Compaction stops at the first segment with a younger record.
 	MinLag time.Duration
-	// AheadMax has the same meaning as in RetentionPolicy.
-	AheadMax time.Duration
 	// TombstoneAge is delete.retention.ms: how long a tombstone is kept after its first compaction, and a marker after
 	// the last record of its transaction. KeepTombstones keeps all tombstones and markers regardless of age.
 	TombstoneAge   time.Duration
@@ -114,13 +112,12 @@ func (l *Log) cleanable(v *view, p CleanPolicy) (int64, error) {
 	if p.MinLag <= 0 {
 		return end, nil
 	}
-	now := l.opts.Now()
-	youngest := now.Add(-p.MinLag).UnixMilli()
+	youngest := l.opts.Now().Add(-p.MinLag).UnixMilli()
 	for i, s := range v.sealed() {
 		if v.segments[i+1].base <= l.cleaned.Load() || s.base >= end {
 			continue
 		}
-		last, _, err := s.lastRecord(p.AheadMax, now)
+		last, _, err := s.lastRecord()
 		if err != nil {
 			return 0, err
 		}

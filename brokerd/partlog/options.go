@@ -149,13 +149,12 @@ type RetentionPolicy struct {
 	Bytes int64
 	// Age is retention.ms, which applies to a segment's newest record. A negative value means no limit.
 	Age time.Duration
-	// AheadMax is how far in the future a timestamp may be. Beyond that, the segment's modification time is used
-	// instead. Otherwise one record with a timestamp in microseconds would keep its segment for 50,000 years. A
-	// negative value means no limit.
-	AheadMax time.Duration
 	// UpTo is the high watermark. Records at or above it are never deleted.
 	UpTo int64
 	// Deleted, if not nil, receives the start offsets before and after a deletion, also one that failed halfway. bySize is
 	// true if Age alone would have deleted less. It must not block.
 	Deleted func(from, to int64, bySize bool)
+	// Blocked, if not nil, receives the newest timestamp of a segment that is next to be deleted, if that is more than
+	// a day in the future. As in Kafka, Age then deletes nothing until that time. It must not block.
+	Blocked func(timestamp time.Time)
 }

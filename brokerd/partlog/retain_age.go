@@ -12,19 +12,22 @@ func (s *segment) expired(policy RetentionPolicy, now time.Time) (old, vacant bo
 	if policy.Age < 0 {
 		return false, false, nil
 	}
-	last, vacant, err := s.lastRecord(policy.AheadMax, now)
+	last, vacant, err := s.lastRecord()
+	if policy.Blocked != nil && last > now.Add(24*time.Hour).UnixMilli() {
+		policy.Blocked(time.UnixMilli(last))
+	}
 	return err == nil && !vacant && last < now.Add(-policy.Age).UnixMilli(), vacant, err
 }
 
 // lastRecord returns the timestamp that determines a segment's age. This is normally the highest record timestamp. If
-// the records have none, it is the file's modification time, as in Kafka's LogSegment.largestTimestamp. The same
-// applies if the timestamp is more than aheadMax in the future. vacant is true if the segment has no records.
-func (s *segment) lastRecord(aheadMax time.Duration, now time.Time) (ms int64, vacant bool, err error) {
+// the records have none, it is the file's modification time, as in Kafka's LogSegment.largestTimestamp. vacant is
+// true if the segment has no records.
+func (s *segment) lastRecord() (ms int64, vacant bool, err error) {
 	newest, _, err := s.newestTimestamp()
 	if err != nil {
 		return 0, false, err
 	}
-	if newest >= 0 && (aheadMax < 0 || newest <= now.Add(aheadMax).UnixMilli()) {
+	if newest >= 0 {
 		return newest, false, nil
 	}
 	if vacant, err = s.hasNoRecords(); err != nil || vacant {

@@ -33,8 +33,8 @@ func TestARetentionOfZeroKeepsNothing(t *testing.T) {
 	}
 }
 
-// A wrong timestamp in a header must neither keep a segment forever nor delete it early.
-func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
+// As in Kafka, the time of the file counts only for records without a timestamp.
+func TestRetentionGoesByTheTimestampsOfTheRecords(t *testing.T) {
 	const day = 24 * time.Hour
 	written := clock
 	ms := written.UnixMilli()
@@ -45,7 +45,7 @@ func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
 		gone time.Duration
 	}{
 		{"records without a time", claiming(t, -1, -1), day},
-		{"microseconds", batchOf(t, 2, 40, ms*1000, nil), day},
+		{"a month ahead", batchOf(t, 2, 40, ms+30*day.Milliseconds(), nil), 31 * day},
 		{"an hour ahead", batchOf(t, 2, 40, written.Add(time.Hour).UnixMilli(), nil), day + time.Hour},
 	} {
 		for _, reopened := range []bool{false, true} {
@@ -58,7 +58,12 @@ func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
 			if reopened {
 				l = closeAndOpen(t, disk, l)
 			}
-			policy := partlog.RetentionPolicy{Age: day, Bytes: -1, AheadMax: time.Hour, UpTo: l.EndOffset()}
+			policy := partlog.RetentionPolicy{Age: day, Bytes: -1, UpTo: l.EndOffset()}
+			blocked := false
+			policy.Blocked = func(time.Time) { blocked = true }
+			if _, err := l.Retain(policy, written); err != nil || blocked != (row.gone > 2*day) {
+				t.Errorf("%s: reported as blocked: %t, %v", row.name, blocked, err)
+			}
 			for _, look := range []struct {
 				age  time.Duration
 				gone bool

@@ -55,14 +55,11 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	m.notifyMisplaced()
 	m.watchConfirmation(img)
 	m.fetchers.notify()
-	retentionChanged := m.applyConfigs(d, img)
+	m.applyConfigs(d, img)
 	m.applyBrokers(d)
 	m.applied.Store(img)
 	if begins {
 		m.purgeSoon() // the disk may be full
-	}
-	if begins || retentionChanged {
-		signal(m.retainWake)
 	}
 	m.inventory.noteLeaderless(local.Followed)
 	m.notifyInventory(d)
@@ -256,7 +253,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	}
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.host, p.dir = d.host, d
-	p.settings, p.retained = s, limitsOf(s)
+	p.settings = s
 	if damage := log.Recovered().Damage; damage != nil {
 		p.noteDamage(damage)
 	}

@@ -174,7 +174,7 @@ func (p *Partition) cleanPolicy(img *fsm.Image) (*topicconfig.Settings, partlog.
 	}
 	limit := cmp.Or(p.plainBytesMax, plainBytesMax)
 	return s, partlog.CleanPolicy{
-		UpTo: stable, MinLag: s.CompactionLagMin, AheadMax: s.TimestampAfterMax, TombstoneAge: s.DeleteRetention,
+		UpTo: stable, MinLag: s.CompactionLagMin, TombstoneAge: s.DeleteRetention,
 		// An out-of-sync replica may have a key but not its tombstone. If the tombstone were removed, the key would
 		// reappear when that replica becomes the leader. Likewise, it may have a transaction but not its marker.
 		KeepTombstones: s.DeleteRetention < 0 || len(registered.ISR) < len(registered.Replicas),

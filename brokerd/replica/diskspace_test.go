@@ -179,7 +179,7 @@ func TestARejectedWriteLeavesTheDirectoryOnline(t *testing.T) {
 }
 
 func TestRetentionDoesNotWaitForItsInterval(t *testing.T) {
-	for _, trigger := range []string{"config", "space", "start"} {
+	for _, trigger := range []string{"space", "start"} {
 		synctest.Test(t, func(t *testing.T) {
 			s, setFree := onSmallDisk(t)
 			id := s.create(1)
@@ -190,9 +190,6 @@ func TestRetentionDoesNotWaitForItsInterval(t *testing.T) {
 				t.Fatalf("%s: retention ran without a reason", trigger)
 			}
 			switch trigger {
-			case "config":
-				s.set(fsm.TopicResource("b"), "retention.ms", "20000")
-				synctest.Wait()
 			case "space":
 				setFree(15_000)
 				time.Sleep(reclaimInterval)
@@ -207,6 +204,23 @@ func TestRetentionDoesNotWaitForItsInterval(t *testing.T) {
 	}
 }
 
+// Terraform and the old AlterConfigs change configs in several calls. The state between two calls must not delete.
+func TestAConfigChangeInTwoStepsDeletesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := onSmallDisk(t)
+		id := s.create(1)
+		s.append(id)
+		time.Sleep(time.Minute)
+		s.set(fsm.TopicResource("b"), "retention.ms", "10000")
+		time.Sleep(2 * time.Second)
+		s.set(fsm.TopicResource("b"), "retention.ms", "-1")
+		time.Sleep(time.Hour)
+		if s.open(id).log.SizeBytes() == 0 {
+			t.Error("the records are gone")
+		}
+	})
+}
+
 // Without a limit, one segment would fill the disk, and retention.bytes could delete nothing.
 func TestSegmentsAreSmallOnASmallDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -216,7 +230,7 @@ func TestSegmentsAreSmallOnASmallDisk(t *testing.T) {
 			s.append(p.id)
 		}
 		s.set(fsm.TopicResource("b"), "retention.bytes", "1000")
-		if synctest.Wait(); p.log.SizeBytes() > 1000+smallDiskBytes/segmentShare {
+		if s.retainAll(time.Now()); p.log.SizeBytes() > 1000+smallDiskBytes/segmentShare {
 			t.Errorf("%d bytes are left", p.log.SizeBytes())
 		}
 	})

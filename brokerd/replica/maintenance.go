@@ -49,8 +49,6 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 			}
 		case now := <-retain.C:
 			m.retainAll(now)
-		case <-m.retainWake:
-			m.retainWhere(time.Now(), (*Partition).retentionChanged)
 		case <-reclaim.C:
 			if slices.ContainsFunc(m.online(), func(d *directory) bool { return d.space.short() }) {
 				m.retainWhere(time.Now(), func(p *Partition) bool { return p.dir.space.short() })

@@ -166,8 +166,6 @@ type Manager struct {
 	failures chan DirectoryFailure
 	// purgeWake signals runMaintenance to check the strays.
 	purgeWake chan struct{}
-	// retainWake signals runMaintenance to apply retention where its configs have changed.
-	retainWake chan struct{}
 	// spaceChanges is space.changes of all directories.
 	spaceChanges atomic.Int64
 	// lastSettings is the latest result of settingsOf.
@@ -217,7 +215,7 @@ func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
-		retainWake: make(chan struct{}, 1), largeTails: make(chan func(context.Context)), copiesOut: newPacer(), copiesIn: newPacer(),
+		largeTails: make(chan func(context.Context)), copiesOut: newPacer(), copiesIn: newPacer(),
 		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32][]*FetchSession{},
 		repairs: &repairs{
 			wake: make(chan struct{}, 1), unchecked: make(chan uncheckedRegion, uncheckedMax),

@@ -68,8 +68,6 @@ type Partition struct {
 	settings *topicconfig.Settings
 	waiters  waitList
 	flushing flushState
-	// retained is the last limits that retention has applied.
-	retained retentionLimits
 	// lostTo is the checkpointed high watermark if the log was shorter when it was opened; see Manager.noteLoss.
 	lostTo int64
 	// missedJournal is true if the log may lack records that only its journal had, until it leads or copies from a leader.

@@ -177,7 +177,7 @@ func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
 			s := newTestManager(t)
 			saved := s.restoredImage()
 			id := s.create(1)
-			value := "9876543210000" // longer than the age of the test records, because a change of it runs retention at once
+			value := "9876543210000"
 			s.write(&metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
 				ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: "b", Key: "retention.ms", Value: &value,
 			}}})

@@ -7,21 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
-
-// retentionLimits are the topic configs that decide what retention deletes. A negative value means no limit.
-type retentionLimits struct {
-	bytes int64
-	age   time.Duration
-}
-
-func limitsOf(s *topicconfig.Settings) retentionLimits {
-	if !s.Delete {
-		return retentionLimits{bytes: -1, age: -1}
-	}
-	return retentionLimits{bytes: s.RetentionBytes, age: s.Retention}
-}
 
 func (m *Manager) retainAll(now time.Time) {
 	m.retainWhere(now, func(*Partition) bool { return true })
@@ -48,13 +34,6 @@ func (m *Manager) retainAtStart(img *fsm.Image) {
 	}
 }
 
-// retentionChanged reports whether the topic's limits have changed since retention last ran.
-func (p *Partition) retentionChanged() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.retained != limitsOf(p.settings)
-}
-
 // retain deletes the segments that exceed retention.ms or retention.bytes, but never records at or above the high
 // watermark. If cleanup.policy does not include delete, it only deletes segments below the log start offset.
 //
@@ -63,24 +42,20 @@ func (p *Partition) retentionChanged() bool {
 func (p *Partition) retain(now time.Time, trusted bool) error {
 	p.mu.Lock()
 	s, high, failed := p.settings, p.highWatermark(), p.failed
-	limits := limitsOf(s)
-	if trusted {
-		p.retained = limits
-	}
 	p.mu.Unlock()
 	if failed != nil {
 		return nil
 	}
-	policy := partlog.RetentionPolicy{Bytes: -1, Age: -1, AheadMax: s.TimestampAfterMax, UpTo: high}
-	if trusted {
-		policy.Bytes, policy.Age = limits.bytes, limits.age
+	policy := partlog.RetentionPolicy{Bytes: -1, Age: -1, UpTo: high, Blocked: p.logBlocked}
+	if trusted && s.Delete {
+		policy.Bytes, policy.Age = s.RetentionBytes, s.Retention
 	}
 	var from, to int64
 	var rule string
 	policy.Deleted = func(first, next int64, bySize bool) {
-		from, to, rule = first, next, fmt.Sprint("retention.ms=", limits.age.Milliseconds())
+		from, to, rule = first, next, fmt.Sprint("retention.ms=", policy.Age.Milliseconds())
 		if bySize {
-			rule = fmt.Sprint("retention.bytes=", limits.bytes)
+			rule = fmt.Sprint("retention.bytes=", policy.Bytes)
 		}
 	}
 	_, err := p.log.Retain(policy, now)
@@ -107,5 +82,13 @@ func (p *Partition) retain(now time.Time, trusted bool) error {
 func (p *Partition) logDeleted(from, to int64, rule string) {
 	if to > from && p.logger != nil {
 		p.logger.Info("records deleted", "partition", p.name(), "first_offset", from, "last_offset", to-1, "rule", rule)
+	}
+}
+
+// logBlocked logs that a timestamp in the future keeps retention.ms from deleting anything.
+func (p *Partition) logBlocked(timestamp time.Time) {
+	if p.logger != nil {
+		p.logger.Warn("retention waits for a record with a timestamp in the future", "partition", p.name(), "timestamp", timestamp.UTC().Format(time.RFC3339),
+			"fix", "if the producer's clock or unit was wrong, delete the records with `skiff topic trim`, or set retention.bytes")
 	}
 }

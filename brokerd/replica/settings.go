@@ -30,13 +30,12 @@ func (m *Manager) settingsOf(img *fsm.Image, topic string) *topicconfig.Settings
 	return last.Settings
 }
 
-// applyConfigs reloads changed topic configs, and reports whether that has changed the retention of a partition.
-func (m *Manager) applyConfigs(d *fsm.Delta, img *fsm.Image) (retentionChanged bool) {
+// applyConfigs reloads changed topic configs. It does not run retention, because tools change configs in several steps. For
+// example, one call removes retention.ms=-1, and the next sets a year.
+func (m *Manager) applyConfigs(d *fsm.Delta, img *fsm.Image) {
 	for _, p := range m.reconfigured(d, img) {
 		p.configure(m.settingsOf(img, p.topic))
-		retentionChanged = retentionChanged || p.retentionChanged()
 	}
-	return retentionChanged
 }
 
 // reconfigured returns the partitions whose configs may have changed. Broker configs are the defaults for all topics.
