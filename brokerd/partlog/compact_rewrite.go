@@ -129,8 +129,8 @@ func (r *segmentWriter) compactBatch(h recordbatch.Header, batch []byte) error {
 		now := r.l.opts.Now()
 		horizon := deleteHorizon(h)
 		kept, err = r.p.Filter(batch, now.Add(r.p.TombstoneAge).UnixMilli(), func(offset int64, key []byte, tombstone bool) bool {
-			expired := tombstone && !r.p.KeepTombstones && horizon != noTimestamp && horizon <= now.UnixMilli() && !r.isLast(h)
-			return !expired && !r.latest.superseded(offset, key)
+			expired := tombstone && !r.p.KeepTombstones && horizon != noTimestamp && horizon <= now.UnixMilli()
+			return offset == h.LastOffset() && r.isLast(h) || !expired && !r.latest.superseded(offset, key)
 		})
 		if err != nil {
 			return fmt.Errorf("%w: records from offset %d: %w", ErrCorruptBatch, h.BaseOffset, err)
@@ -145,8 +145,8 @@ func (r *segmentWriter) compactBatch(h recordbatch.Header, batch []byte) error {
 	return r.drop(h)
 }
 
-// isLast reports whether the log ends with the batch. Such a tombstone or marker stays, as in Kafka's active segment,
-// because programs read a table until they get the record before its end offset.
+// isLast reports whether the log ends with the batch. Its last record stays, as in Kafka's active segment, also a
+// tombstone, a marker or a record without a key. Programs read a table until they get the record before its end offset.
 func (c *compaction) isLast(h recordbatch.Header) bool { return h.NextOffset() == c.l.EndOffset() }
 
 // drop adds a removed batch to the current placeholder. Each leader epoch gets its own placeholder, so that the epoch

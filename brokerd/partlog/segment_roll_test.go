@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 func TestSegmentsKeepTheirAgeAcrossRestarts(t *testing.T) {
@@ -57,4 +58,21 @@ func TestTheLastRecordOfALogSurvivesCompaction(t *testing.T) {
 		}
 	}
 	compact(follower)
+}
+
+// The topic became compacted after these records were written. kafka-go and kafkajs spin on an empty batch at the end.
+func TestALastRecordWithoutAKeySurvivesCompaction(t *testing.T) {
+	l := mustOpen(t, options(newDisk()))
+	batch, err := recordbatch.Build([]recordbatch.Record{{Value: []byte("1")}, {Value: []byte("2")}}, recordbatch.BuildOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustAppend(t, l, batch, 1)
+	if err := l.RollIfOlder(0); err != nil {
+		t.Fatal(err)
+	}
+	mustClean(t, l, policy(l))
+	if got, want := show(t, l), "0-1@1: =2\n"; got != want {
+		t.Errorf("holds\n%s, want\n%s", got, want)
+	}
 }
