@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -56,7 +57,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, c *call, req *kmsg.TxnOffs
 	}
 	c.conn.sentAfter = time.Now()
 	if committed == nil {
-		return nil, errLateRequest
+		return nil, fmt.Errorf("transactional id %.200q: %w", req.TransactionalID, errLateRequest)
 	}
 	for _, t := range committed.(*kmsg.TxnOffsetCommitResponse).Topics {
 		for _, p := range t.Partitions {

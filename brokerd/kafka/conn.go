@@ -364,7 +364,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	}
 	c.watch()
 	defer c.endWatch()
-	if !req.api.early {
+	if !req.api.early || hasNoResponse(body) {
 		if err := c.server.awaitOpen(ctx); err != nil {
 			return nil, err
 		}

@@ -71,3 +71,12 @@ func TestTheErrorOfADryRunIsNoRefusal(t *testing.T) {
 		}
 	}
 }
+
+// A client with a pool of connections gets this, although no request of it is late.
+func TestADroppedTransactionalRequestIsReported(t *testing.T) {
+	ts := newTestServer(t, nil)
+	ts.logEnd(&conn{server: ts.Server}, fmt.Errorf("id: %w", errLateRequest))
+	if got := fmt.Sprint(ts.refusals.Report()); !strings.Contains(got, "may be late") || !strings.Contains(got, "pool") {
+		t.Errorf("the refusals are %s", got)
+	}
+}

@@ -270,16 +270,15 @@ func (s *Server) logEnd(c *conn, err error) {
 		s.logger.Trace("connection ended", "client", c.peer, "reason", err)
 		return
 	}
-	if errors.Is(err, errLateRequest) { // the client has already retried
-		s.logger.Debug("connection closed", "client", c.peer, "reason", err)
-		return
-	}
 	var size *wire.FrameSizeError
 	var unsupported *unsupportedError
 	var slow *slowFrameError
 	switch {
 	case errors.Is(err, errProduceUnanswered):
 		s.limited.Warn("connection closed: a Produce request with acks=0 failed", "client", c.peer, "error", err)
+	case errors.Is(err, errLateRequest):
+		s.limited.Warn("connection closed: a transactional request may be late", "client", c.peer, "error", err,
+			"fix", "nothing, if the producer has retried the request; a client with a pool must send all requests of one producer on one connection")
 	case errors.As(err, &slow):
 		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer, "received_bytes", slow.arrived, "size", slow.size)
 	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:

@@ -1,6 +1,12 @@
 package kafka
 
-import "context"
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/replica"
+)
 
 // Open starts serving requests that need metadata. The broker calls it once, when it is first unfenced; Kafka starts
 // processing requests at the same point. Config.Image must not return nil afterwards.
@@ -15,6 +21,13 @@ func (s *Server) Open() {
 		s.reportRefused(c, reason)
 		_ = c.nc.Close() // its goroutine sees the error
 	}
+}
+
+// hasNoResponse reports whether req is a Produce with acks=0. It waits for Open too, because its producer sees no error,
+// and would send all the records that it has buffered during the restart.
+func hasNoResponse(req kmsg.Request) bool {
+	produce, ok := req.(*kmsg.ProduceRequest)
+	return ok && produce.Acks == replica.AcksNone
 }
 
 func (s *Server) isOpen() bool {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
@@ -42,6 +43,22 @@ func TestTheImageIsNotUsedBeforeOpen(t *testing.T) {
 				t.Errorf("%s of a topic that does not exist, once open: %v", name, kerr.ErrorForCode(code))
 			}
 		}
+	})
+}
+
+// The producer would not see NOT_LEADER_OR_FOLLOWER, and lose all that it has buffered while the broker was down.
+func TestAProduceWithoutAcksWaitsForOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newUnopenedServer(t, nil)
+		c, req := ts.pipe("PLAINTEXT"), produceTo("foo", 0, 0, batchOf(t, recordbatch.BuildOptions{}, "a"))
+		req.SetVersion(9)
+		if _, err := c.Write(wire.FormatRequest(req, "c", 1)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second)
+		ts.Open()
+		writeRaw(t, c, 18, 0, 2, "c", nil) // a failed append would have closed the connection
+		readRaw(t, c, kmsg.NewPtrApiVersionsResponse(), 2)
 	})
 }
 

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,7 +19,7 @@ const verifyTimeout = time.Second
 
 // errLateRequest closes the connection of a request that a coordinator has not executed (I28). A client that is still
 // waiting connects again and retries.
-var errLateRequest = errors.New("a transactional request is late, because its producer has used a newer connection")
+var errLateRequest = errors.New("its producer has used a newer connection, or has closed this one")
 
 // authorizeTransaction reports whether the guard's operation is allowed on a transactional id.
 func (c *call) authorizeTransaction(id string) bool {
@@ -31,7 +32,7 @@ func (s *Server) transactionRequest(ctx context.Context, c *call, id string, req
 	resp := s.config.Transactions.Handle(ctx, id, machine.Call{Request: req, Connection: c.conn.number, SentAfter: c.conn.sentAfter})
 	c.conn.sentAfter = time.Now()
 	if resp == nil {
-		return nil, errLateRequest
+		return nil, fmt.Errorf("transactional id %.200q: %w", id, errLateRequest)
 	}
 	return resp, nil
 }
