@@ -281,16 +281,20 @@ func (c *configuring) checkNewMinISR(resource fsm.ConfigResource, was, now map[s
 	for _, p := range topic.Partitions() {
 		factor = min(factor, len(p.Replicas)-len(p.Removing))
 	}
-	return checkMinISR(now, factor)
+	return checkMinISR(c.img, now, factor)
 }
 
 // checkMinISR refuses a topic's own min.insync.replicas above its replication factor. Kafka accepts the value, and then
 // acknowledges records with fewer copies than it asks for. An internal topic that still grows counts with its target.
-func checkMinISR(configs map[string]string, factor int) *controllerv1.Error {
+//
+// A value up to the cluster's is accepted, because the topic would inherit that one. Tools copy it from DescribeConfigs,
+// for example when they delete a topic and create it again.
+func checkMinISR(img *fsm.Image, configs map[string]string, factor int) *controllerv1.Error {
 	if target, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.TargetReplicas])); err == nil {
 		factor = max(factor, target)
 	}
-	if n, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.MinInSyncReplicas])); err == nil && n > factor {
+	inherited := int(topicconfig.MinInSync(img, nil, ""))
+	if n, err := strconv.Atoi(strings.TrimSpace(configs[topicconfig.MinInSyncReplicas])); err == nil && n > max(factor, inherited) {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
 			"%s=%d is larger than the replication factor %d; set at most %[3]d, or give the topic more replicas", topicconfig.MinInSyncReplicas, n, factor)
 	}

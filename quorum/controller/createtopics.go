@@ -2,7 +2,6 @@ package controller
 
 import (
 	"cmp"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -26,7 +25,7 @@ func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsReques
 		return refuse[*controllerv1.CreateTopicsResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 			"the request would create %d partitions, but the limit is %d; split the request", total, env.Limits.MaxPartitionsPerRequest)
 	}
-	c := &creation{img: img, env: env, quota: env.meter(img, req.GetContext()), times: countNames(req), metricNames: map[string]string{}}
+	c := &creation{img: img, env: env, quota: env.meter(img, req.GetContext()), times: countNames(req)}
 	reply := &controllerv1.CreateTopicsResponse{}
 	answered := map[string]bool{}
 	for _, t := range req.GetTopics() {
@@ -74,15 +73,13 @@ func countNames(req *controllerv1.CreateTopicsRequest) map[string]int {
 
 // creation holds the state of one CreateTopics request.
 type creation struct {
-	img   *fsm.Image
-	env   *Env
-	quota *mutationMeter
-	times map[string]int
-	// metricNames maps metric names to the topics accepted so far, to find collisions within the request.
-	metricNames map[string]string
-	ids         []fsm.UUID
-	names       []string
-	records     []*metadatav1.Record
+	img     *fsm.Image
+	env     *Env
+	quota   *mutationMeter
+	times   map[string]int
+	ids     []fsm.UUID
+	names   []string
+	records []*metadatav1.Record
 }
 
 func (c *creation) reason() *metadatav1.Reason {
@@ -94,8 +91,7 @@ func (c *creation) reason() *metadatav1.Reason {
 
 // create validates one topic and appends its records.
 //
-// The quota is charged after all other checks, and the name is reserved only after that. So a refused topic uses no
-// quota and cannot collide with a later topic of the request.
+// The quota is charged after all other checks, so a refused topic uses none.
 func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTopicResult {
 	refused := func(err *controllerv1.Error) *controllerv1.CreateTopicResult {
 		return &controllerv1.CreateTopicResult{Name: t.GetName(), Error: err, NumPartitions: -1, ReplicationFactor: -1}
@@ -111,7 +107,7 @@ func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTo
 	if err != nil {
 		return refused(err)
 	}
-	if err := cmp.Or(checkTargetReplicas(t.GetName(), configs), checkMinISR(configs, len(partitions[0].replicas))); err != nil {
+	if err := cmp.Or(checkTargetReplicas(t.GetName(), configs), checkMinISR(c.img, configs, len(partitions[0].replicas))); err != nil {
 		return refused(err)
 	}
 	if err := c.permit(t.GetName(), configs, partitions); err != nil {
@@ -119,7 +115,6 @@ func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTo
 	}
 	id := c.newTopicID()
 	c.names = append(c.names, t.GetName())
-	c.metricNames[metricName(t.GetName())] = t.GetName()
 	c.records = append(c.records, topicRecords(id, t.GetName(), configs, partitions)...)
 	return &controllerv1.CreateTopicResult{
 		Name:              t.GetName(),
@@ -153,19 +148,12 @@ func (c *creation) checkName(name string) *controllerv1.Error {
 	if err := fsm.CheckTopicName(name); err != nil {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION, "%s", err)
 	}
-	existing, collides := c.img.TopicNameCollides(name)
-	if !collides {
-		existing, collides = c.metricNames[metricName(name)]
-	}
-	if collides {
+	if existing, collides := c.img.TopicNameCollides(name); collides { // as in Kafka, not within one request
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION,
 			"topic %s collides with topic %s, because metric names treat '.' and '_' as equal; choose another name", name, existing)
 	}
 	return nil
 }
-
-// metricName returns a topic's name in Kafka's metrics, where "a.b" and "a_b" are the same.
-func metricName(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
 func checkTopicConfigs(configs []*controllerv1.TopicConfig) (map[string]string, *controllerv1.Error) {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
