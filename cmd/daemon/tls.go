@@ -21,7 +21,11 @@ import (
 )
 
 // OpenTLS loads the certificates of a listener. The error is a [*exit.Error].
+//
+// A node starts with an expired certificate that only clients see, because its replication and its other listeners still
+// work. Without a logger, as in `skiff config check`, that is an error.
 func OpenTLS(settings tlsfiles.Config, logger hclog.Logger) (*tlsfiles.Store, error) {
+	settings.OpensExpired = logger != nil && !settings.BetweenNodes
 	store, err := tlsfiles.Open(settings, logger)
 	if err != nil {
 		return nil, &exit.Error{

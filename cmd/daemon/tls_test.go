@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/internal/pki/pkitest"
@@ -41,5 +43,32 @@ func TestANodeDoesNotStartWithAnotherNodesCertificate(t *testing.T) {
 	_, err := OpenControllerTLS(config.Node{NodeID: 1, ControllerTLS: &settings}, principal.Broker, nil)
 	if err == nil || !strings.Contains(err.Error(), "skiff://test/broker/2 may not act as broker 1") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// An automatic restart after the expiry must not stop the replication and the other listeners.
+func TestANodeStartsWithAnExpiredCertificateForClients(t *testing.T) {
+	ca, dir := pkitest.New(t), t.TempDir()
+	files := ca.Write(dir, ca.Issue(pki.Broker(1, "b1"), pkitest.Expired))
+	settings := tlsfiles.Config{Key: tlsfiles.Source{File: files.Key}, Chain: tlsfiles.Source{File: files.Cert}, Trust: tlsfiles.Source{File: files.CA}}
+	var log strings.Builder
+	logger := hclog.New(&hclog.LoggerOptions{Output: &log})
+	store, err := OpenTLS(settings, logger)
+	if err != nil || !strings.Contains(log.String(), "the certificate expired at") {
+		t.Fatalf("got %v, and the log %q", err, &log)
+	}
+	if ca.Write(dir, ca.Issue(pki.Broker(1, "b1"), pkitest.Expired)); store.Reload() == nil {
+		t.Error("a reload accepts an expired certificate")
+	}
+	if ca.Write(dir, ca.Issue(pki.Broker(1, "b1"))); store.Reload() != nil {
+		t.Error("a reload refuses the renewed certificate")
+	}
+	ca.Write(dir, ca.Issue(pki.Broker(1, "b1"), pkitest.Expired))
+	if _, err := OpenTLS(settings, nil); err == nil {
+		t.Error("config check accepts an expired certificate")
+	}
+	settings.BetweenNodes = true
+	if _, err := OpenTLS(settings, logger); err == nil {
+		t.Error("a node starts with a certificate that other nodes refuse")
 	}
 }

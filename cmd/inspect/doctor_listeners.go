@@ -84,7 +84,8 @@ func (s *brokerSurvey) deniedName(b *probedBroker) string {
 	return ""
 }
 
-// stoppedWithBadCertificate returns a problem if the last report of a stopped broker shows that it cannot start again.
+// stoppedWithBadCertificate returns a problem if the last report of a stopped broker has an invalid certificate. It may not
+// start again with that one.
 func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Finding {
 	if client.DialFailureOf(b.dialError) != quorumv1.DialFailure_DIAL_FAILURE_REFUSED || b.health.GetExitError() != "" {
 		return nil
@@ -96,7 +97,7 @@ func (b *probedBroker) stoppedWithBadCertificate(now time.Time) *Finding {
 		}
 		if trouble != "" {
 			return finding.New(finding.Certificate, next("install a valid certificate of the cluster's CA, then %s", b.startFix()),
-				"%s is down, and cannot start with the certificate files that it last reported for listener %s: %s", b.name(), c.GetListener(), trouble)
+				"%s is down, and last reported invalid certificate files for listener %s: %s", b.name(), c.GetListener(), trouble)
 		}
 	}
 	return nil

@@ -42,7 +42,7 @@ type Store struct {
 }
 
 // Open loads the files. It fails if they cannot be read, if key and certificate do not match, or if the certificate is
-// not valid now. logger may be nil.
+// not valid now (see [Config.OpensExpired]). logger may be nil.
 func Open(config Config, logger hclog.Logger) (*Store, error) {
 	if logger == nil {
 		logger = hclog.NewNullLogger()
@@ -60,6 +60,10 @@ func Open(config Config, logger hclog.Logger) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := loaded.checkTime(); err != nil {
+		logger.Warn("clients will refuse the certificate of a listener", "error", err)
+	}
+	s.config.OpensExpired = false // for the reloads
 	s.current.Store(loaded)
 	s.logSkipped(loaded)
 	return s, nil
