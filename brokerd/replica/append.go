@@ -171,6 +171,9 @@ func (p *Partition) write(records []byte, transactional bool, o AppendOptions) (
 	if transactional && err == nil {
 		p.listTransacting()
 	}
+	if o.Acks != AcksAll && err == nil {
+		p.leader.sentAlone = p.log.EndOffset()
+	}
 	if o.Acks == AcksLeader && err == nil {
 		p.leader.ackedAlone = p.log.EndOffset()
 	}

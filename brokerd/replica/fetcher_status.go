@@ -174,7 +174,7 @@ func (m *Manager) Lag(id fsm.PartitionID) int64 {
 	if err != nil {
 		return 0
 	}
-	return p.leaderHigh.Load() - p.log.EndOffset()
+	return max(p.leaderHigh.Load(), 0) - p.log.EndOffset()
 }
 
 // FailedReplicas returns the error of each replica that could not be opened, has failed in an online directory, or has

@@ -8,12 +8,19 @@ import "github.com/skiffmq/skiff/fsm"
 //
 // For example, the old leader acknowledged everything below 100, and the new one starts with high watermark 90. A
 // follower at 95 has passed the high watermark, but electing it would lose five records.
+//
+// Unlike in Kafka, a follower that lacks records with acks=1 or acks=0 must also have been caught up a moment ago.
+// Below min.insync.replicas the high watermark stops, but such writes go on. A follower that returns after an hour
+// would join at once, and a preferred election would then discard that hour.
 func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 	p, ok := l.followers[id]
 	if !ok || l.isr.pending() || l.isr.has(id) {
 		return isrProposal{}, false
 	}
 	if p.end < l.high || p.end < l.epochStart || !l.eligible(id, v) {
+		return isrProposal{}, false
+	}
+	if p.end < l.sentAlone && v.now.Sub(p.caughtUp) > v.lag/LagChecks {
 		return isrProposal{}, false
 	}
 	l.isr = l.isr.expand(id)

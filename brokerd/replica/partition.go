@@ -41,8 +41,8 @@ type Partition struct {
 	// mu.
 	roleLock chan struct{}
 
-	// leaderHigh is the high watermark in the latest fetch response, and failure a copy of failed. The health report
-	// reads them, and must not wait for mu.
+	// leaderHigh is the high watermark in the latest fetch response, or -1. failure is a copy of failed. The health
+	// report reads them, and must not wait for mu.
 	leaderHigh atomic.Int64
 	failure    atomic.Pointer[error]
 	// damage is for damaged, and watched for watchRegion. savedDamage is the last damage of saveDamage; roleLock guards it.
@@ -88,6 +88,7 @@ func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64
 		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, settings: new(topicconfig.Settings),
 		host: &host{requestFlush: func(*Partition) {}, flushLog: (*partlog.Log).Flush},
 	}
+	p.leaderHigh.Store(-1)
 	p.flushing.complete, p.missedJournal = log.Complete(), log.Recovered().JournalMissing
 	if high > log.EndOffset() {
 		p.lostTo = high

@@ -105,7 +105,9 @@ type leader struct {
 	high int64
 	// ackedAlone is the end of the last append with acks=1. A successor may lack those records while it is above high.
 	ackedAlone int64
-	offer      offerState
+	// sentAlone is the same for acks=1 and acks=0. No producer repeats those records.
+	sentAlone int64
+	offer     offerState
 	// stable is the last stable offset at the latest assertLeader. Only builds with invariant checks set it.
 	stable int64
 }

@@ -103,6 +103,28 @@ func TestExpandNeedsTheEpochStart(t *testing.T) {
 	}
 }
 
+// A preferred election may follow at once, and would discard the records that the follower lacks.
+func TestExpandWaitsForTheRecordsAboveAStoppedHighWatermark(t *testing.T) {
+	l := ledBy1(1)
+	mustFetch(t, l, fetchAt(2, 100), at(1))
+	l.setLocalEnd(900)
+	l.sentAlone = 900
+	for i, offset := range []int64{100, 500, 900} { // the follower was away for 19 s, and writes go on
+		v := at(20 + i)
+		v.minISR = 2
+		mustFetch(t, l, fetchAt(2, offset), v)
+		if _, joins := l.maybeExpand(2, v); joins {
+			t.Fatalf("a follower at offset %d of %d was proposed for the ISR", offset, l.end)
+		}
+		l.setLocalEnd(l.end + 10)
+		l.sentAlone = l.end
+	}
+	mustFetch(t, l, fetchAt(2, 920), at(23))
+	if _, joins := l.maybeExpand(2, at(23)); !joins {
+		t.Fatal("a follower that is one fetch behind cannot join")
+	}
+}
+
 func TestExpandNeedsTheRegisteredBrokerEpoch(t *testing.T) {
 	l := ledBy1(1)
 	f := fetchAt(2, 100)

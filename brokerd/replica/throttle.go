@@ -15,6 +15,9 @@ import (
 // (replication.quota.window.num).
 const throttleDebtMax = 10 * time.Second
 
+// throttlePoll is how often a follower checks that a delayed replica is still throttled. It may have joined the ISR.
+const throttlePoll = 250 * time.Millisecond
+
 // throttle limits the replication rate of the replicas that an operator has listed, usually during a reassignment
 // (KIP-73). The size of a response is not known in advance, so a large transfer delays the next one instead of being
 // split.
@@ -100,12 +103,13 @@ func (p *Partition) outsideISR(follower int32) bool {
 }
 
 // limitsFor reports whether leader.replication.throttled.replicas lists the partition, and whether the follower is so
-// far behind that the high watermark does not wait for it.
+// far behind that the high watermark does not wait for it. Neither holds for a follower that has reached the high
+// watermark, because writes with acks=all may be refused until it has the rest; see leader.maybeExpand.
 func (p *Partition) limitsFor(follower int32) (listed, behind bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.leader
-	if l == nil || l.followers[follower] == nil {
+	if l == nil || l.followers[follower] == nil || l.followers[follower].end >= l.high {
 		return false, false
 	}
 	behind = !slices.Contains(l.isr.maximal(), follower) && !l.followers[follower].withinLag(l.end, p.view())
@@ -142,8 +146,8 @@ func (m *Manager) readLimited(p *Partition, f FetchPartition, caller reader, lim
 	return res, proposal
 }
 
-// throttledHere reports whether follower.replication.throttled.rate applies to the local replica.
-func (m *Manager) throttledHere(p *Partition) bool {
+// listedHere reports whether the local replica has a follower throttle, which replaces the pacing of a copy.
+func (m *Manager) listedHere(p *Partition) bool {
 	p.mu.Lock()
 	named := p.settings.FollowerThrottled.Has(p.id.Partition, m.cfg.NodeID)
 	p.mu.Unlock()
@@ -154,11 +158,17 @@ func (m *Manager) throttledHere(p *Partition) bool {
 	return ok && !slices.Contains(registered.ISR, m.cfg.NodeID)
 }
 
+// throttledHere reports whether that throttle applies now. As in Kafka, it ends beyond the leader's high watermark.
+func (m *Manager) throttledHere(p *Partition) bool {
+	high := p.leaderHigh.Load()
+	return m.listedHere(p) && (high < 0 || p.log.EndOffset() <= high)
+}
+
 // pacedHere reports whether the local replica is a copy that m.copiesIn limits, and returns its rank.
 func (m *Manager) pacedHere(p *Partition) (rank int, paced bool) {
 	registered, _ := m.image.Load().Partition(p.id)
 	rank, paced = copyRank(registered, m.cfg.NodeID)
-	return rank, paced && !m.throttledHere(p)
+	return rank, paced && !m.listedHere(p)
 }
 
 // limitReceiving returns how long the next fetch of a partition must wait. For a copy it also lowers the byte limit of
@@ -175,7 +185,7 @@ func (f *fetcher) limitReceiving(a *assignment, position *FetchPartition, now ti
 		}
 	}
 	if wait := f.m.receiving.delay(now); wait > 0 && f.m.throttledHere(a.p) {
-		return wait
+		return min(wait, throttlePoll)
 	}
 	return 0
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,6 +19,29 @@ func (s *testManager) set(resource fsm.ConfigResource, key, value string) {
 	}}})
 }
 
+// The leader cannot know whether a producer with acks=0 or acks=1 still has its records.
+func TestAFollowerThatLacksUnreplicatedRecordsStaysOutOfTheISR(t *testing.T) {
+	for acks, joins := range map[int16]bool{AcksNone: false, AcksLeader: false, AcksAll: true} {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(time.Until(epochZero)) // the time of the records
+			s := newTestManager(t)
+			id := s.replicated(1)
+			s.set(fsm.TopicResource("b"), "min.insync.replicas", "2")
+			if _, err := s.Append(id, records(t, 0, -1, 3), AppendOptions{Acks: acks, LeaderEpoch: -1}); err != nil {
+				t.Fatal(err)
+			}
+			s.change(id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})
+			time.Sleep(10 * time.Second)
+			p := s.open(id)
+			b, _ := s.img.Broker(2)
+			_, proposal := p.read(FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}, reader{replicaID: 2, replicaEpoch: b.Epoch, firstPass: true}, readLimit{})
+			if (proposal != nil) != joins {
+				t.Errorf("acks=%d: the follower at the high watermark gets the proposal %v", acks, proposal)
+			}
+		})
+	}
+}
+
 // Both the leader and the follower throttle, except for replicas in the ISR.
 func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	s := newTestManager(t)
@@ -32,6 +56,10 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	}
 	s.set(fsm.TopicResource("b"), "leader.replication.throttled.replicas", "0:1, 1:2")
 	s.set(fsm.BrokerResource("1"), "leader.replication.throttled.rate", "1")
+	if first, second := sent(), sent(); first == 0 || second == 0 {
+		t.Error("a replica at the high watermark is throttled, although writes with acks=all may wait for it")
+	}
+	s.open(id).leader.high = s.open(id).log.EndOffset()
 	if first, second := sent(), sent(); first == 0 || second != 0 {
 		t.Errorf("at a byte a second %d bytes were sent, and at once %d more", first, second)
 	}
@@ -59,8 +87,15 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	}
 	s.receiving.set(1000)
 	s.receiving.record(3000, now)
-	if r := f.nextRound(now); len(r.items) != 0 || r.next.Sub(now) != 2*time.Second {
+	if r := f.nextRound(now); len(r.items) != 0 || r.next.Sub(now) != throttlePoll {
 		t.Errorf("%d partitions are due, the next after %s", len(r.items), r.next.Sub(now))
+	}
+	if r := f.nextRound(now.Add(time.Second)); len(r.items) != 0 {
+		t.Error("a partition is due after 1 s of a delay of 2 s")
+	}
+	s.change(id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{2, 1}}})
+	if r := f.nextRound(now.Add(time.Second + throttlePoll)); len(r.items) != 1 {
+		t.Error("the delay goes on in the ISR, so writes with acks=all wait for it")
 	}
 }
 
