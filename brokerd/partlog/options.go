@@ -154,7 +154,7 @@ type RetentionPolicy struct {
 	// Deleted, if not nil, receives the start offsets before and after a deletion, also one that failed halfway. bySize is
 	// true if Age alone would have deleted less. It must not block.
 	Deleted func(from, to int64, bySize bool)
-	// Blocked, if not nil, receives the newest timestamp of a segment that is next to be deleted, if that is more than
-	// a day in the future. As in Kafka, Age then deletes nothing until that time. It must not block.
-	Blocked func(timestamp time.Time)
+	// Blocked, if not nil, receives the newest timestamp and the end offset of the oldest segment that stays, if that time
+	// is more than a day ahead. As in Kafka, Age deletes nothing until then. It must not block.
+	Blocked func(timestamp time.Time, end int64)
 }

@@ -110,15 +110,23 @@ func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (gone int,
 		if size == 0 && active || end > max(policy.UpTo, v.start) {
 			return gone, bySize, nil
 		}
-		old, vacant, err := s.expired(policy, now)
-		if err != nil {
-			return 0, false, err
+		var last int64
+		var vacant bool
+		if policy.Age >= 0 {
+			var err error
+			if last, vacant, err = s.lastRecord(); err != nil {
+				return 0, false, err
+			}
 		}
+		old := policy.Age >= 0 && !vacant && last < now.Add(-policy.Age).UnixMilli()
 		tooMuch := policy.Bytes >= 0 && excess >= size
 		switch {
 		case old, tooMuch, end <= v.start:
 			gone, bySize = i+1, bySize || !old && !vacant && end > v.start
 		case !vacant:
+			if policy.Blocked != nil && last > now.Add(futureMax).UnixMilli() {
+				policy.Blocked(time.UnixMilli(last), end)
+			}
 			return gone, bySize, nil
 		}
 		excess -= size

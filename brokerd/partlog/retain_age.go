@@ -7,17 +7,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// expired reports whether the segment's newest record is older than policy.Age, and whether the segment has no records.
-func (s *segment) expired(policy RetentionPolicy, now time.Time) (old, vacant bool, err error) {
-	if policy.Age < 0 {
-		return false, false, nil
-	}
-	last, vacant, err := s.lastRecord()
-	if policy.Blocked != nil && last > now.Add(24*time.Hour).UnixMilli() {
-		policy.Blocked(time.UnixMilli(last))
-	}
-	return err == nil && !vacant && last < now.Add(-policy.Age).UnixMilli(), vacant, err
-}
+// futureMax is how far ahead a timestamp may be before it is reported to RetentionPolicy.Blocked.
+const futureMax = 24 * time.Hour
 
 // lastRecord returns the timestamp that determines a segment's age. This is normally the highest record timestamp. If
 // the records have none, it is the file's modification time, as in Kafka's LogSegment.largestTimestamp. vacant is

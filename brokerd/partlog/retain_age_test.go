@@ -60,7 +60,7 @@ func TestRetentionGoesByTheTimestampsOfTheRecords(t *testing.T) {
 			}
 			policy := partlog.RetentionPolicy{Age: day, Bytes: -1, UpTo: l.EndOffset()}
 			blocked := false
-			policy.Blocked = func(time.Time) { blocked = true }
+			policy.Blocked = func(time.Time, int64) { blocked = true }
 			if _, err := l.Retain(policy, written); err != nil || blocked != (row.gone > 2*day) {
 				t.Errorf("%s: reported as blocked: %t, %v", row.name, blocked, err)
 			}

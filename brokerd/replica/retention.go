@@ -86,9 +86,7 @@ func (p *Partition) logDeleted(from, to int64, rule string) {
 }
 
 // logBlocked logs that a timestamp in the future keeps retention.ms from deleting anything.
-func (p *Partition) logBlocked(timestamp time.Time) {
-	if p.logger != nil {
-		p.logger.Warn("retention waits for a record with a timestamp in the future", "partition", p.name(), "timestamp", timestamp.UTC().Format(time.RFC3339),
-			"fix", "if the producer's clock or unit was wrong, delete the records with `skiff topic trim`, or set retention.bytes")
-	}
+func (p *Partition) logBlocked(timestamp time.Time, end int64) {
+	p.dir.warnings.Warn("retention waits for a record with a timestamp in the future", "partition", p.name(), "timestamp", timestamp.UTC().Format(time.RFC3339),
+		"fix", fmt.Sprintf("if that time is wrong, set retention.bytes, or delete the records with `skiff topic trim %s --partition %d --before %d`", p.topic, p.id.Partition, end))
 }

@@ -157,7 +157,9 @@ func TestRetentionCanBeRaisedBeforeTheConfirmation(t *testing.T) {
 }
 
 func TestDryRunsAndLogsNameTheRecordsThatGo(t *testing.T) {
-	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2, Set: []string{"log.retention.hours=48", "log.cleaner.backoff.ms=100", "log.stray.retention.ms=1"}})
+	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2, Set: []string{
+		"log.retention.hours=48", "log.retention.check.interval.ms=100", "log.cleaner.backoff.ms=100", "log.stray.retention.ms=1",
+	}})
 	for topic, config := range map[string]string{"forever": "retention.ms=-1", "plain": "cleanup.policy=delete", "table": "cleanup.policy=compact"} {
 		skiff(t, c, "topic", "create", topic, "--partitions", "1", "--replication-factor", "2", "--config", config)
 		write(t, c, topic, 600, map[string]time.Duration{"forever": 3 * day, "plain": day, "table": 3 * day}[topic])
