@@ -54,7 +54,7 @@ func TestANodeStartsWithAnExpiredCertificateForClients(t *testing.T) {
 	var log strings.Builder
 	logger := hclog.New(&hclog.LoggerOptions{Output: &log})
 	store, err := OpenTLS(settings, logger)
-	if err != nil || !strings.Contains(log.String(), "the certificate expired at") {
+	if err != nil || !strings.Contains(log.String(), "has expired") {
 		t.Fatalf("got %v, and the log %q", err, &log)
 	}
 	if ca.Write(dir, ca.Issue(pki.Broker(1, "b1"), pkitest.Expired)); store.Reload() == nil {

@@ -42,7 +42,7 @@ type Config struct {
 	// BetweenNodes says that the peers have the same CAs. The store then rejects its own certificate if the peers would
 	// reject it.
 	BetweenNodes bool
-	// OpensExpired lets [Open] accept a certificate that is not valid now, with a warning. A reload still refuses one.
+	// OpensExpired lets [Open] accept an expired certificate, with a warning. A reload still refuses one.
 	OpensExpired bool
 	// RequireNodeName and SuperUsers go into [Store.NodePolicy].
 	RequireNodeName bool

@@ -102,24 +102,15 @@ func (c *credentials) setPair(key any, certificates []*x509.Certificate) bool {
 	return true
 }
 
-// checkTime returns an error if this process's certificate is not valid now.
-func (c *credentials) checkTime() error {
-	switch leaf, now := c.pair.Leaf, time.Now(); {
-	case leaf == nil:
-	case now.After(leaf.NotAfter):
+// checkOwn returns an error if peers would reject this process's certificate.
+func (c *Config) checkOwn(loaded *credentials) error {
+	leaf, now := loaded.pair.Leaf, time.Now()
+	switch {
+	case now.After(leaf.NotAfter) && !c.OpensExpired:
 		return fmt.Errorf("the certificate expired at %s; renew it, for example with `skiff pki renew`", leaf.NotAfter.Format(time.RFC3339))
 	case now.Before(leaf.NotBefore):
 		return fmt.Errorf("the certificate is not valid before %s; check this machine's clock", leaf.NotBefore.Format(time.RFC3339))
-	}
-	return nil
-}
-
-// checkOwn returns an error if peers would reject this process's certificate.
-func (c *Config) checkOwn(loaded *credentials) error {
-	if err := loaded.checkTime(); err != nil && !c.OpensExpired {
-		return err
-	}
-	if !c.BetweenNodes {
+	case !c.BetweenNodes:
 		return nil
 	}
 	if _, err := loaded.verify(loaded.chain, x509.ExtKeyUsageAny); err != nil {

@@ -60,8 +60,8 @@ func Open(config Config, logger hclog.Logger) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := loaded.checkTime(); err != nil {
-		logger.Warn("clients will refuse the certificate of a listener", "error", err)
+	if leaf := loaded.pair.Leaf; leaf != nil && time.Now().After(leaf.NotAfter) {
+		logger.Warn("the certificate of a listener has expired", "expired", leaf.NotAfter.Format(time.RFC3339), "fix", "replace the files; no restart is needed")
 	}
 	s.config.OpensExpired = false // for the reloads
 	s.current.Store(loaded)

@@ -84,7 +84,7 @@ func awaitStaying(t *testing.T, c *harness.Cluster, name string) {
 	}
 }
 
-// serveExpired takes the place of a node whose certificate has expired while it ran. A node does not start with one.
+// serveExpired takes the place of a node whose certificate has expired while it ran. A node does not start with one on the quorum port.
 func serveExpired(t *testing.T, c *harness.Cluster, holder pki.Holder, address string) io.Closer {
 	pair := c.CA().Issue(holder, pkitest.Expired)
 	certificate, err := tls.X509KeyPair(pair.CertPEM, pair.KeyPEM)
