@@ -204,8 +204,12 @@ func (c *checker) tuned(r *controllerv1.AlterConfigsResource) (map[string]string
 }
 
 // exceedsFactor reports whether a partition of the topic has fewer replicas than minISR, without those being removed.
+// A value up to the cluster's does not count.
 func (c *checker) exceedsFactor(topic, minISR string) bool {
 	n, err := strconv.Atoi(minISR)
+	if inherited, _ := strconv.Atoi(c.settings.now[fsm.BrokerResource(clusterConfigs)][keyMinISR]); n <= inherited {
+		return false
+	}
 	for id, t := range c.parts {
 		if err == nil && id.Topic == c.topics[topic] && n > len(t.replicas)-len(t.removing) {
 			return true
