@@ -88,10 +88,10 @@ func addErrorCodes(add func(rule, ...string)) {
 	add(rule{fix: "give each producer its own transactional.id, and end each transaction within transaction.timeout.ms", command: "skiff txn list"}, "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH")
 	add(rule{fix: "give each consumer its own group.instance.id"}, "FENCED_INSTANCE_ID", "UNRELEASED_INSTANCE_ID")
 	for code, fix := range map[string]string{
-		"MESSAGE_TOO_LARGE":           "for JoinGroup, send at most 1 MiB of metadata. Otherwise send smaller batches, or raise the topic's max.message.bytes (default: message.max.bytes); it also applies after the topic's compression.type, and a batch may decompress to a sixteenth of the broker's memory, at most 128 MiB",
+		"MESSAGE_TOO_LARGE":           "send smaller batches, or raise the topic's max.message.bytes (default: message.max.bytes); it also applies after the topic's compression.type, and a batch may decompress to a sixteenth of the broker's memory, at most 128 MiB; a JoinGroup may have 1 MiB of metadata",
 		"INVALID_TIMESTAMP":           "check the producer's clock, and the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms",
 		"INVALID_RECORD":              "correct the producer's records; its error has the reason, such as a malformed batch, max.decompressed.message.bytes, or no key with cleanup.policy=compact",
-		"OFFSET_OUT_OF_RANGE":         "the offset is not in the log, for example after retention (retention.ms, retention.bytes), a trim or a new topic of that name; reset the consumer's offset, or check its auto.offset.reset",
+		"OFFSET_OUT_OF_RANGE":         "the offset is not in the log, for example after retention (retention.ms, retention.bytes), a trim or a new topic of that name; if the retention is too short, raise it; then reset the consumer's offset, or check its auto.offset.reset",
 		"OFFSET_METADATA_TOO_LARGE":   "commit less metadata, or raise offset.metadata.max.bytes",
 		"INVALID_SESSION_TIMEOUT":     "set the consumer's session.timeout.ms between group.min.session.timeout.ms and group.max.session.timeout.ms",
 		"GROUP_MAX_SIZE_REACHED":      "use fewer or smaller members, or check group.max.size (group.consumer.max.size with group.protocol=consumer)",

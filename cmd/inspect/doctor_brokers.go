@@ -33,7 +33,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 				r.add(note.Of(b.ID))
 			}
 		}
-		r.add(b.journalNotes()...)
+		r.add(append(b.journalNotes(), b.failedReload().Of(b.ID))...)
 		later = append(later, b.nearlyFull(s.image), givenUpProblem(b.ID, b.health).Of(b.ID), b.clockSkew().Of(b.ID))
 		if b.Active() && !b.silent && b.localFix.Fix == "" {
 			active++
@@ -42,6 +42,9 @@ func (s *brokerSurvey) addTo(r *Report) {
 	effects := append(s.replication(partitions, causes), s.transactions()...)
 	effects, later = append(effects, s.refusals()...), append(later, s.uncompactedInternalTopics()...)
 	r.add(slices.Concat(causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))...)
+	if len(s.brokers) == 0 {
+		r.add(finding.Note(finding.NodeDown, next("start a broker, and read its log if it exits"), "no broker is registered, so clients cannot connect"))
+	}
 	r.add(s.longTransactions()...)
 	r.add(s.uncleanNote(), s.cappedMinISRNote())
 	r.add(append(s.transactionsTopicNotes(), s.thinInternalTopicNotes()...)...)
@@ -210,12 +213,17 @@ func (b *probedBroker) notes(img *fsm.Image, now time.Time) []*Finding {
 	if listener, expires := b.firstExpiry(); listener != "" {
 		notes = append(notes, expiryNote(b.name(), expires, now))
 	}
+	return notes
+}
+
+// failedReload is also reported beside a problem of the broker, because the new files may have been meant to repair it.
+func (b *probedBroker) failedReload() *Finding {
 	for _, c := range b.current().GetCertificates() {
 		if c.GetReloadError() != "" {
-			return append(notes, reloadNote(b.name(), c.GetReloadError()))
+			return reloadNote(b.name(), c.GetReloadError())
 		}
 	}
-	return notes
+	return nil
 }
 
 func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -204,5 +204,5 @@ func freeSpaceFix(img *fsm.Image, d *quorumv1.DirectoryHealth) advice.Step {
 	case !topicconfig.Of(img, nil, topic).Delete:
 		return next("enlarge the disk, or delete a topic; retention.ms does not apply to %s, because its cleanup.policy lacks delete", topic)
 	}
-	return next("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`", topic)
+	return next("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`, which can take log.retention.check.interval.ms", topic)
 }

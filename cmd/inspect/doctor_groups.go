@@ -47,8 +47,7 @@ func (c *Cluster) sampleGroups(topic string) groupCheck {
 		r, err := brokers.GroupMonitor(func(context.Context) *fsm.Image { return s.image }).list(ctx, func(*lag.Offset, time.Time) bool { return true })
 		for i := range r.Value { // one sample cannot show that a rebalance is short
 			if d := &r.Value[i].Diagnosis; d.Condition == lag.Rebalancing && !d.Problem {
-				d.Problem, d.Step = true, next("if that lasts, look for a member that has crashed or stopped polling, "+
-					"and in a new group at group.initial.rebalance.delay.ms; %s watches it", r.Value[i].Command("explain group", ""))
+				d.Problem, d.Step = true, next("if that lasts, run %s, which watches it and gives the next step", r.Value[i].Command("explain group", ""))
 			}
 		}
 		return GroupNotes(r, err, topic)

@@ -39,6 +39,12 @@ func (s *brokerSurvey) refusals() (list []*Finding) {
 		if len(f.Brokers) > 1 {
 			f.Cause += "; these brokers report it too: " + ids(f.Brokers[1:])
 		}
+		for i, c := range s.image.Configs(fsm.TopicResource(f.Topic)) { // one of them is often the cause
+			if i == 0 {
+				f.Cause += "; the topic has"
+			}
+			f.Cause += fmt.Sprintf(" %s=%.40s", c.Key, c.Value)
+		}
 	}
 	return list
 }

@@ -221,8 +221,8 @@ func (s *brokerSurvey) waitsForTurn(id int32, copies map[copyRoute]bool) bool {
 	return true
 }
 
-// cappedMinISRNote names the partitions with fewer replicas than min.insync.replicas. The controller refuses such a
-// value for a topic, but the cluster's default or a reassignment can still cause it.
+// cappedMinISRNote names the partitions with fewer replicas than min.insync.replicas. The controller refuses only a
+// topic's value above the cluster's, so that one or a reassignment can cause it.
 func (s *brokerSurvey) cappedMinISRNote() *Finding {
 	var capped partitionTally
 	for topic := range s.image.Topics() {

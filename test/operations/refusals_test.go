@@ -182,7 +182,7 @@ func TestDoctorNamesRefusedRequests(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	awaitDoctor(t, c, true, "MESSAGE_TOO_LARGE", "topic=small", "the limit is 100", "max.message.bytes",
+	awaitDoctor(t, c, true, "MESSAGE_TOO_LARGE", "topic=small", "the limit is 100", "the topic has max.message.bytes=100",
 		"UNKNOWN_TOPIC_OR_PARTITION", "topic=typo", "principal=User:ann", "denied=Describe", "skiff acl add")
 }
 
@@ -193,5 +193,5 @@ func TestDoctorNamesAFailingSnapshotArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := harness.Start(t, harness.Options{Controllers: 1, NoBrokers: true, Set: []string{"snapshot.archive.dir=" + dir, "snapshot.archive.interval.ms=1000"}})
-	awaitDoctor(t, c, false, "cannot archive snapshots", "snapshot.archive.dir")
+	awaitDoctor(t, c, false, "cannot archive snapshots", "snapshot.archive.dir", "no broker is registered")
 }

@@ -301,7 +301,7 @@ func (g *Group) checkRanges() {
 		mark(below, OutOfRange)
 		o := below[0]
 		g.Diagnosis.add(symptom{
-			condition: OutOfRange, fix: fix + "`" + command.String() + "`", command: command,
+			condition: OutOfRange, fix: "if the topic's retention is too short for this group, raise it first; " + fix + "`" + command.String() + "`", command: command,
 			cause: fmt.Sprintf("records of %s were deleted before the group committed them; %s starts at offset %d, and the committed offset is %d",
 				partitionNames(below), o.Name(), o.Start, *o.Committed),
 		})

@@ -90,7 +90,7 @@ func TestFirstFinalDiagnosis(t *testing.T) {
 		"revoking":           {flow{committed: every(5), change: modern("Reconciling")}, 10, Rebalancing, true, "waits for member a on h to give up orders-0"},
 		"silent member":      {flow{committed: every(5), change: modern("Reconciling", 0, 2)}, 46, Rebalancing, true, "a heartbeat from member a on h"},
 		"no memory":          {flow{committed: every(5), change: modern(stateAssigning, 0)}, 10, Rebalancing, true, "skiff_broker_group_member_bytes"},
-		"classic rebalance":  {flow{committed: every(5), change: func(g *Group, _ int64) { g.State = statePreparing }}, 10, Rebalancing, true, "2 members to join again"},
+		"classic rebalance":  {flow{committed: every(5), change: func(g *Group, _ int64) { g.State = statePreparing }}, 10, Rebalancing, true, "2 members; the coordinator waits for some to join again"},
 		"unowned":            {flow{committed: at(100), change: func(g *Group, _ int64) { g.Members[0].Assignment = nil }}, 10, Stuck, true, "no member owns orders-0"},
 		"transaction":        {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Stable = 100 }}, 10, Stuck, true, "an open transaction blocks"},
 		"later transaction":  {flow{committed: at(100), change: func(g *Group, _ int64) { g.Offsets[0].Stable = 500 }}, 10, Stuck, true, "member a on h"},

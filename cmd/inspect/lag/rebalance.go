@@ -14,8 +14,9 @@ func (g *Group) checkRebalance() {
 	f := symptom{condition: Rebalancing, harmless: lasted < Patience, command: g.Command("group describe", "--members --watch")}
 	switch g.State {
 	case statePreparing:
-		f.cause = "the coordinator waits for " + human.Count(len(g.Members), "member") + " to join again; the classic protocol does not show which of them is late"
-		f.fix = "find the consumer that is busy between two polls or has crashed; the coordinator removes it after its max.poll.interval.ms or session.timeout.ms"
+		f.cause = "the group has " + human.Count(len(g.Members), "member") + "; the coordinator waits for some to join again, or, if the group was empty, " +
+			"for the end of group.initial.rebalance.delay.ms; the classic protocol does not show which"
+		f.fix = "check that delay, and find the consumer that is busy between two polls or has crashed; the coordinator removes it after its max.poll.interval.ms or session.timeout.ms"
 	case stateCompleting:
 		f.cause = "all members have joined, and the coordinator waits for the assignment from the group's leader"
 		f.fix = "read the consumers' logs for errors of the assignor"
