@@ -59,7 +59,7 @@ var ineffective = []Key{
 	},
 	{
 		Name: "remote.storage.enable", Type: TypeBoolean, Default: "false",
-		Doc: "Whether old segments move to tiered storage.", NoEffect: notTiered,
+		Doc: "Whether old segments move to tiered storage. Only false is accepted.", NoEffect: notTiered,
 		refused: map[string]string{"true": notTiered + "; leave it out, or set it to false"},
 	},
 	{
