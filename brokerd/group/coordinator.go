@@ -75,11 +75,23 @@ func New(cfg Config) *Coordinator {
 		Refuse: state.Refuse, WhileLoading: whileLoading, RunJob: c.runJob,
 		NewMachine: func(fsm.PartitionID, int32) machine.Machine {
 			groups := state.New(cfg.Limits, budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
-			groups.Late = senders.Late
+			groups.Late, groups.Waiting = senders.Late, c.logWait
 			return groups
 		},
 	})
 	return c
+}
+
+// logWait names what stops all consumers of a group.
+func (c *Coordinator) logWait(w state.Wait) {
+	group, left := fmt.Sprintf("%.200s", w.Group), w.Left.Round(time.Second)
+	if w.Member == "" {
+		c.budget.log.Warn("a rebalance waits for group.initial.rebalance.delay.ms", "group", group, "ends_in", left, "fix", "lower that key, and restart the brokers")
+		return
+	}
+	c.budget.log.Warn("a rebalance waits for a member to join again", "group", group, "member", fmt.Sprintf("%.200s", w.Member),
+		"instance", fmt.Sprintf("%.200s", w.Instance), "host", w.Host, "ends_within", left,
+		"fix", "restart that consumer if it hangs; otherwise the group waits for its next poll, its max.poll.interval.ms or its session.timeout.ms")
 }
 
 // PartitionOf returns the partition of the offsets topic that stores a group.

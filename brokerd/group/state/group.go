@@ -64,6 +64,8 @@ type group struct {
 	joinLeft          time.Duration
 	// joinBy is the deadline of PreparingRebalance.
 	joinBy time.Time
+	// reportAt is the time of the next call of Groups.Waiting, or zero.
+	reportAt time.Time
 	// syncBy is the deadline for SyncGroup; members that miss it are removed. It is zero once all members have synced.
 	syncBy time.Time
 

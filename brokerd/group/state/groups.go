@@ -16,6 +16,8 @@ import (
 type Groups struct {
 	// Late recognizes a late TxnOffsetCommit. Set it before the first request.
 	Late machine.LateFunc
+	// Waiting, if not nil, describes each rebalance that is still in its join phase after a multiple of waitingInterval.
+	Waiting func(Wait)
 
 	limits Limits
 	budget Budget

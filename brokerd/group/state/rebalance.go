@@ -10,6 +10,31 @@ import (
 	"github.com/skiffmq/skiff/brokerd/shard/machine"
 )
 
+// waitingInterval is well above a heartbeat interval and the default group.initial.rebalance.delay.ms, 3 s each.
+const waitingInterval = 10 * time.Second
+
+// Wait says what the join phase of a classic group waits for. DescribeGroups does not show that.
+type Wait struct {
+	Group string
+	// Member, Instance and Host identify the oldest member that has not joined. They are empty during the initial delay.
+	Member, Instance, Host string
+	// Left is the time until the phase ends at the latest.
+	Left time.Duration
+}
+
+// reportWait calls Waiting, and schedules the next call.
+func (s *Groups) reportWait(g *group) {
+	w := Wait{Group: g.id, Left: g.joinBy.Sub(s.now)}
+	members := g.inOrder()
+	if i := slices.IndexFunc(members, func(m *member) bool { return m.joining == nil }); i >= 0 {
+		w.Member, w.Instance, w.Host = members[i].id, members[i].instance, members[i].host
+	}
+	if w.Member != "" || g.initial { // otherwise it waits for a new member's second JoinGroup
+		s.Waiting(w)
+	}
+	g.reportAt = s.now.Add(waitingInterval)
+}
+
 // rebalance moves the group to PreparingRebalance, unless it is there already (Kafka's prepareRebalance).
 func (s *Groups) rebalance(g *group) {
 	if g.phase == preparingRebalance {
@@ -30,6 +55,10 @@ func (s *Groups) rebalance(g *group) {
 	}
 	g.joinBy = s.now.Add(timeout)
 	s.arm(g, g.joinBy)
+	if s.Waiting != nil {
+		g.reportAt = s.now.Add(waitingInterval)
+		s.arm(g, g.reportAt)
+	}
 }
 
 // completeIfAllJoined ends the join phase early if all members have joined. An initial rebalance waits for its full

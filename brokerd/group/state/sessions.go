@@ -52,6 +52,7 @@ func (g *group) nextDeadline() (at time.Time, ok bool) {
 	}
 	if g.phase == preparingRebalance {
 		consider(g.joinBy)
+		consider(g.reportAt)
 	}
 	consider(g.syncBy)
 	return at, ok
@@ -81,4 +82,7 @@ func (s *Groups) handleTimeouts(g *group) {
 		s.joinTimedOut(g)
 	}
 	s.completeIfAllJoined(g)
+	if g.phase == preparingRebalance && !g.reportAt.IsZero() && !s.now.Before(g.reportAt) {
+		s.reportWait(g)
+	}
 }
