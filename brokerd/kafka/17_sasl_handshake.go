@@ -31,7 +31,10 @@ func (s *Server) saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandsha
 	open := session.login.Load() != nil
 	mayRenew := req.Version > 0 && !session.ends.IsZero() && time.Since(session.renewed) >= reauthenticationInterval
 	if !c.conn.usesSASL() || open && !mayRenew || session.failure != nil {
-		resp.ErrorCode = kerr.IllegalSaslState.Code
+		if resp.ErrorCode = kerr.IllegalSaslState.Code; open && time.Since(session.renewed) < reauthenticationInterval {
+			c.conn.refuse("a client has logged in again within a second", "principal", c.conn.principal, "session_limit", c.conn.security.SessionMax,
+				"fix", "raise connections.max.reauth.ms, which is in milliseconds, and the lifetime of the client's token")
+		}
 		return resp, nil
 	}
 	if open {

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -283,11 +284,13 @@ func (s *Server) logEnd(c *conn, err error) {
 		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer, "received_bytes", slow.arrived, "size", slow.size)
 	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:
 		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "client", c.peer, "listener", c.listener,
-			"fix", "set security.protocol=PLAINTEXT or SASL_PLAINTEXT in the client, or connect to a listener with TLS")
+			"fix", "if this listener should have TLS, correct its listener.security.protocol.map; otherwise correct the client's port or security.protocol")
 		c.rejectTLS()
 	case errors.As(err, &size) && size.Size == httpGetPrefix:
 		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "client", c.peer, "listener", c.listener,
 			"fix", "use the admin port for health checks and metrics")
+	case errors.As(err, &size) && isProxyHeader(binary.BigEndian.AppendUint32(nil, uint32(size.Size))): //nolint:gosec // it had four bytes
+		s.limited.Warn("connection closed: the peer uses the PROXY protocol", "client", c.peer, "listener", c.listener, "fix", errProxyProtocol)
 	case errors.As(err, &size):
 		s.limited.Warn("connection closed: bad frame size", "client", c.peer, "size", size.Size, "limit", size.Limit)
 	case errors.As(err, &unsupported):

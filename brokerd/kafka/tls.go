@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -47,7 +48,7 @@ func (c *conn) handshakeFailed(err error) error {
 		return fmt.Errorf("%w: TLS handshake: %w", errGone, err)
 	}
 	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil {
-		return &authenticationError{"TLS", errors.New("the client does not use TLS; set its security.protocol to SSL or SASL_SSL")}
+		return &authenticationError{"TLS", notTLS(header.RecordHeader[:])}
 	}
 	// A TLS 1.3 client sends its first request before it reads our alert. Closing now would make that write fail with a
 	// reset, which hides the reason.
@@ -55,6 +56,22 @@ func (c *conn) handshakeFailed(err error) error {
 		_, _ = io.CopyN(io.Discard, c.nc, freeFrameBytes) // ends when the client closes
 	}
 	return &authenticationError{"TLS", err}
+}
+
+// errProxyProtocol is the cause if a load balancer sends a header of HAProxy's PROXY protocol.
+var errProxyProtocol = errors.New("the connection begins with a PROXY protocol header, which Kafka listeners do not accept; turn that off on the load balancer")
+
+// isProxyHeader reports whether a connection's first bytes are those of version 1 or 2 of the PROXY protocol.
+func isProxyHeader(first []byte) bool {
+	return bytes.HasPrefix(first, []byte("PROX")) || bytes.HasPrefix(first, []byte("\r\n\r\n"))
+}
+
+// notTLS returns the error for a connection whose first bytes are no TLS record.
+func notTLS(first []byte) error {
+	if isProxyHeader(first) {
+		return errProxyProtocol
+	}
+	return errors.New("the client does not use TLS; set its security.protocol to SSL or SASL_SSL, and check that no proxy ends TLS before the broker")
 }
 
 // rejectTLS answers a TLS handshake on a listener without TLS, so that the client fails with a TLS error at once.

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -218,6 +219,20 @@ func TestPlaintextOnATLSListenerIsExplained(t *testing.T) {
 	err := tryMetadata(t, wire.NewConn(ts.pipe("OUTSIDE"), wire.Options{}))
 	if log := strings.Join(ts.logged.all(), ""); err == nil || !strings.Contains(log, "the client does not use TLS") {
 		t.Errorf("got %v and the log %s", err, log)
+	}
+}
+
+// The advice for a client without TLS, or for a large request, would be wrong.
+func TestAHeaderOfTheProxyProtocolIsExplained(t *testing.T) {
+	for _, header := range []string{"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n", "\r\n\r\n\x00\r\nQUIT\n"} {
+		for listener, ts := range map[string]*testServer{"OUTSIDE": newTLSServer(t).testServer, "PLAINTEXT": newTestServer(t, nil)} {
+			c := ts.pipe(listener)
+			go func() { _, _ = c.Write([]byte(header)) }() // the server closes the connection meanwhile
+			_, _ = io.Copy(io.Discard, c)
+			if got := fmt.Sprint(ts.refusals.Report()); !strings.Contains(got, "load balancer") {
+				t.Errorf("%q on %s: the refusals are %s", header, listener, got)
+			}
+		}
 	}
 }
 

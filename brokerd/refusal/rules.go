@@ -82,8 +82,9 @@ func addLimits(add func(rule, ...string)) {
 func addErrorCodes(add func(rule, ...string)) {
 	add(rule{fix: "if the principal should have that right, grant it with `skiff acl add`, or remove the ACL that denies it. A consumer needs Read and a producer Write; both include Describe", command: "skiff acl list"},
 		"TOPIC_AUTHORIZATION_FAILED", "GROUP_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED")
-	add(rule{level: routine, fix: "create the topic or the partition, or correct the client; auto.create.topics.enable decides whether clients can create topics by using them", command: "skiff topic list"},
+	add(rule{level: routine, fix: "unless another note says why its creation fails, create the topic or the partition, or correct the client; auto.create.topics.enable decides whether clients can create topics by using them", command: "skiff topic list"},
 		"UNKNOWN_TOPIC_OR_PARTITION")
+	add(rule{level: routine, fix: "if the partition has a leader, check that the advertised.listeners of each broker lead to that broker"}, "NOT_LEADER_OR_FOLLOWER")
 	add(rule{level: routine, fix: "compare the ISR with the topic's min.insync.replicas"}, "NOT_ENOUGH_REPLICAS", "NOT_ENOUGH_REPLICAS_AFTER_APPEND")
 	add(rule{fix: "give each producer its own transactional.id, and end each transaction within transaction.timeout.ms", command: "skiff txn list"}, "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH")
 	add(rule{fix: "give each consumer its own group.instance.id"}, "FENCED_INSTANCE_ID", "UNRELEASED_INSTANCE_ID")
@@ -100,7 +101,7 @@ func addErrorCodes(add func(rule, ...string)) {
 		"UNKNOWN_MEMBER_ID":           "the client is not a member of the group; if it was one, check its session.timeout.ms and max.poll.interval.ms",
 		"INVALID_TRANSACTION_TIMEOUT": "lower the producer's transaction.timeout.ms, or raise transaction.max.timeout.ms",
 		"INVALID_PRODUCER_ID_MAPPING": "restart the producer; an unused transactional id expires after transactional.id.expiration.ms",
-		"ILLEGAL_SASL_STATE":          "check that the client's security.protocol is that of the listener, which may not use SASL",
+		"ILLEGAL_SASL_STATE":          "if the principal is ANONYMOUS, check that the listener uses SASL, as the client does; otherwise the client has repeated its login, so check connections.max.reauth.ms",
 		"LISTENER_NOT_FOUND":          "add that listener to listeners and advertised.listeners of all brokers",
 		"TOPIC_DELETION_DISABLED":     "set delete.topic.enable=true on the quorum nodes if topics may be deleted",
 		"SECURITY_DISABLED":           "set authorizer.class.name on the brokers to use ACLs",
@@ -111,7 +112,7 @@ func addErrorCodes(add func(rule, ...string)) {
 
 func addExceptions(add func(rule, ...string)) {
 	add(rule{level: routine},
-		"NOT_LEADER_OR_FOLLOWER", "LEADER_NOT_AVAILABLE", "FENCED_LEADER_EPOCH", "UNKNOWN_LEADER_EPOCH", "OFFSET_NOT_AVAILABLE", "UNKNOWN_TOPIC_ID", "NOT_CONTROLLER",
+		"LEADER_NOT_AVAILABLE", "FENCED_LEADER_EPOCH", "UNKNOWN_LEADER_EPOCH", "OFFSET_NOT_AVAILABLE", "UNKNOWN_TOPIC_ID", "NOT_CONTROLLER",
 		"NOT_COORDINATOR", "COORDINATOR_NOT_AVAILABLE", "COORDINATOR_LOAD_IN_PROGRESS", "REBALANCE_IN_PROGRESS", "ILLEGAL_GENERATION", "STALE_MEMBER_EPOCH",
 		"UNSTABLE_OFFSET_COMMIT", "FETCH_SESSION_ID_NOT_FOUND", "INVALID_FETCH_SESSION_EPOCH", "FETCH_SESSION_TOPIC_ID_ERROR", "PREFERRED_LEADER_NOT_AVAILABLE",
 		"connection closed: the client uses HTTP, but this is a Kafka listener", "connection closed: the login took too long",
