@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -63,6 +64,20 @@ func TestDoctorFindsAnAddressThatLeadsToAnotherBroker(t *testing.T) {
 	})
 }
 
+func TestDoctorFindsAListenerWithAnotherProtocol(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := replicatedCluster(t, 1, func(cfg *brokerd.Config) {
+			l := brokerd.Listener{Name: "CLIENT", Address: fmt.Sprint("b", cfg.NodeID, ":9094")}
+			if cfg.NodeID != 2 {
+				l.SecurityProtocol = protocolSSL // only in the metadata; this command has no TLS, and just connects
+			}
+			cfg.Listeners = append(cfg.Listeners, l)
+		})
+		checkDoctor(t, c, finding.Address, "listener CLIENT uses PLAINTEXT on broker 2, but SSL on the brokers 1")
+	})
+}
+
 func TestDoctorNamesWhyAConsumerGetsNothing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -116,5 +131,35 @@ func TestDoctorDoesNotTakeARebalanceForHealth(t *testing.T) {
 			go func() { _, _ = client.Request(t.Context(), join) }() // it waits until the test ends
 		}
 		checkDoctor(t, c, "", "", "group g is rebalancing", "group.initial.rebalance.delay.ms")
+		time.Sleep(10 * time.Second)
+		checkDoctor(t, c, "", "", "a rebalance waits for group.initial.rebalance.delay.ms", "ends_in=4m")
+	})
+}
+
+func TestDoctorNamesTheMemberThatARebalanceWaitsFor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := replicatedCluster(t, 1, nil)
+		for _, instance := range []string{"frozen", "waiting"} { // the first never joins again
+			for _, broker := range []string{"b1:9092", "b2:9092", "b3:9092"} { // one of them is the coordinator
+				conn, err := configOf(c.Quorum).Dial(t.Context(), broker)
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { _ = conn.Close() })
+				client := wire.NewConn(conn, wire.Options{Timeout: time.Hour})
+				if _, err := client.Request(t.Context(), &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				join := &kmsg.JoinGroupRequest{
+					Version: 5, Group: "g", InstanceID: &instance, SessionTimeoutMillis: 300_000, RebalanceTimeoutMillis: 300_000,
+					ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+				}
+				go func() { _, _ = client.Request(t.Context(), join) }() // the second waits until the test ends
+			}
+			time.Sleep(12 * time.Second)
+		}
+		checkDoctor(t, c, "", "", "a rebalance waits for a member to join again", "instance=frozen")
 	})
 }

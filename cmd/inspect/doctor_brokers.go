@@ -56,7 +56,7 @@ func (s *brokerSurvey) addTo(r *Report) {
 func (s *brokerSurvey) causes() []*Finding {
 	var list []*Finding
 	for _, b := range s.brokers {
-		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b), b.problem(s.image), s.listenerProblem(b))
+		p := cmp.Or(b.expiredCertificate(s.now), s.unusableCertificate(b), b.problem(s.image), s.mixedProtocols(b), s.listenerProblem(b))
 		if p != nil && p.Kind == finding.NodeDown && b.isAwaited(s.image) {
 			p.Step = next("%s; "+awaitedFix, p.Step)
 		}

@@ -224,6 +224,12 @@ func TestDoctorChecksTheCertificateOfEveryListener(t *testing.T) {
 			time.Sleep(15 * time.Second)
 		}
 		checkCause(t, examine(t, cfg).Problems, "", "")
+		swapped := cfg // on a listener that the command does not use itself
+		swapped.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return cfg.Dial(ctx, strings.Replace(address, "b2:9095", "b1:9095", 1))
+		}
+		setPublic(1, ca.Issue(pki.Broker(1, "b1", "b2")))
+		checkCause(t, examine(t, swapped).Problems, finding.Address, "b2:9095 for listener PUBLIC, but another broker")
 		setPublic(2, ca.Issue(pki.Broker(2, "other")))
 		checkCause(t, examine(t, cfg).Problems, finding.Certificate, "the certificate of broker 2: listener PUBLIC at b2:9095")
 		for id := range int32(3) { // a CA that only the clients trust is no fault

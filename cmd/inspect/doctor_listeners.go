@@ -5,11 +5,13 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/inspect/finding"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/principal"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -129,6 +131,26 @@ func (s *brokerSurvey) listenerProblem(b *probedBroker) *Finding {
 		return cmp.Or(certificateProblem("this command", b.name(), client.DialFailureOf(p.err), fmt.Sprintf("listener %s at %s: %v", p.Name, p.Address(), p.err)),
 			finding.New(finding.Address, next("check %s, and advertised.listeners of %s", networkChecks(p.Address(), client.DialFailureOf(p.err), p.connected), b.name()),
 				"%s runs, but clients on this machine cannot reach its listener %s at %s: %v", b.name(), p.Name, p.Address(), p.err))
+	}
+	return nil
+}
+
+// mixedProtocols returns a problem if a listener of a broker has another security protocol than on most brokers. A client
+// uses one protocol for all of them. The listener may be in the middle of a rolling change, but clients fail then too.
+func (s *brokerSurvey) mixedProtocols(b *probedBroker) *Finding {
+	for _, l := range b.Listeners {
+		with := map[int32][]int32{}
+		for _, other := range s.brokers {
+			if i := slices.IndexFunc(other.Listeners, func(o fsm.Listener) bool { return o.Name == l.Name }); i >= 0 && other.Active() {
+				with[other.Listeners[i].SecurityProtocol] = append(with[other.Listeners[i].SecurityProtocol], other.ID)
+			}
+		}
+		for _, protocol := range slices.Sorted(maps.Keys(with)) {
+			if b.Active() && protocol != l.SecurityProtocol && len(with[protocol]) >= len(with[l.SecurityProtocol]) {
+				return finding.New(finding.Address, next("give that listener one protocol in listener.security.protocol.map of all brokers, and restart those that you change"),
+					"listener %s uses %s on %s, but %s on the brokers %s", l.Name, protocolNames[l.SecurityProtocol], b.name(), protocolNames[protocol], ids(with[protocol]))
+			}
+		}
 	}
 	return nil
 }

@@ -97,8 +97,8 @@ func (cfg Config) probe(ctx context.Context, p *listenerProbe) {
 	}
 }
 
-// probeListener sends ApiVersions, which needs no login. On a TLS listener that the credentials are not meant for, it
-// only checks the broker's certificate.
+// probeListener sends ApiVersions, which needs no login. If a TLS listener wants a certificate that this command lacks,
+// it only checks the broker's certificate.
 func (cfg Config) probeListener(ctx context.Context, p *listenerProbe, size int) error {
 	dial, store := cfg.Dial, cfg.Credentials.BrokerTLS
 	if dial == nil {
@@ -119,7 +119,7 @@ func (cfg Config) probeListener(ctx context.Context, p *listenerProbe, size int)
 		if store == nil {
 			return nil
 		}
-		if conn, err = p.handshake(ctx, store, conn); err != nil || !p.own {
+		if conn, err = p.handshake(ctx, store, conn); err != nil || conn == nil {
 			return err
 		}
 	}
@@ -133,24 +133,31 @@ func (cfg Config) probeListener(ctx context.Context, p *listenerProbe, size int)
 	return tlsfiles.Explain(err)
 }
 
-// handshake verifies the listener's certificate. Unless the listener is the command's own, it then closes raw, because
-// the broker would count a missing client certificate as a failed login.
+// handshake verifies the listener's certificate. Unless the listener is the command's own, it stops without a connection
+// or an error if the broker would not accept this command's certificate, because the broker would count a failed login.
 func (p *listenerProbe) handshake(ctx context.Context, store *tlsfiles.Store, raw net.Conn) (net.Conn, error) {
 	settings := store.ClientConfig(p.Host)
-	verify := settings.VerifyConnection
+	verify, certificate := settings.VerifyConnection, settings.GetClientCertificate
 	var invalid error
+	stopped := false
 	settings.VerifyConnection = func(state tls.ConnectionState) error {
 		p.expires, invalid = state.PeerCertificates[0].NotAfter, verify(state)
 		p.holder, _ = store.Holder(state.PeerCertificates[0]) // no denial covers a malformed certificate
-		if !p.own {
+		if stopped = !p.own && invalid != nil; stopped {
 			return raw.Close()
 		}
 		return invalid
 	}
-	conn := tls.Client(raw, settings)
-	err := conn.HandshakeContext(ctx)
-	if !p.own && !p.expires.IsZero() {
-		err = invalid
+	settings.GetClientCertificate = func(wanted *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		own, err := certificate(wanted)
+		if err == nil && !p.own && (len(own.Certificate) == 0 || wanted.SupportsCertificate(own) != nil) {
+			stopped, err = true, raw.Close()
+		}
+		return own, err
 	}
-	return conn, tlsfiles.Explain(err)
+	conn := tls.Client(raw, settings)
+	if err := conn.HandshakeContext(ctx); !stopped {
+		return conn, tlsfiles.Explain(err)
+	}
+	return nil, tlsfiles.Explain(invalid)
 }

@@ -104,7 +104,7 @@ func (m *Moment) Verdict(findings ...*finding.Finding) Verdict {
 	case s.Problems() > 0:
 		v.Headline = "Some replicas are out of sync."
 	case slices.ContainsFunc(findings, (*finding.Finding).NeedsAttention):
-		v.Level, v.Headline, v.Command = finding.LevelOK, "The cluster works, but doctor has a note.", nil
+		v.Level, v.Headline, v.Command = finding.LevelOK, "The quorum works, but clients or tasks may fail.", nil
 	default:
 		v.Level, v.Headline, v.Command = finding.LevelOK, "Everything works.", nil
 	}

@@ -50,7 +50,7 @@ func (f *finder) examine(ctx context.Context) (*inspect.Report, error) {
 
 func doctorTable(r *inspect.Report) (table output.Rows) {
 	if r.Healthy && slices.ContainsFunc(r.Notes, (*inspect.Finding).NeedsAttention) {
-		table.Add("result", "the cluster works, but some clients or tasks may not; read the notes")
+		table.Add("result", "clients or tasks may fail; read the notes")
 	} else if r.Healthy {
 		table.Add("result", "no problem found")
 	} else {
