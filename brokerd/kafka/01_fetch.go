@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
@@ -48,6 +49,8 @@ var fetchAPI = api{
 }
 
 const (
+	// zstdFetchVersion is the first version with which a client announces that it reads zstd (KIP-110).
+	zstdFetchVersion = 10
 	// topicIDFetchVersion is the first version that names topics by id.
 	topicIDFetchVersion = 13
 	// replicaStateVersion is the first version in which a follower can send its broker epoch (KIP-903).
@@ -137,6 +140,9 @@ func (s *Server) readFetch(c *call, f fetchCall, resp *kmsg.FetchResponse) {
 	for i, result := range got.results {
 		s.fillFetched(got.outs[i], result, resp.Version)
 		s.countFetched(result.ID.Topic, ask.ReplicaID, result.Size())
+		if resp.Version < zstdFetchVersion && len(result.Records) > 0 {
+			c.reportZstd(result, resp.Version)
+		}
 		if result.Region != nil {
 			c.conn.records.place(result.Region, got.outs[i])
 		}
@@ -149,6 +155,15 @@ func (s *Server) readFetch(c *call, f fetchCall, resp *kmsg.FetchResponse) {
 	}
 	if got.positions != nil && resp.Version >= fetchHintsVersion {
 		s.hintConsumers(c.listener, got.positions, got.outs, resp)
+	}
+}
+
+// reportZstd adds a result that begins with zstd to the refusals. The client gets it, because some read zstd without
+// announcing that. The others stop at the batch and fetch it again, so it is then the first.
+func (c *call) reportZstd(result replica.FetchResult, version int16) {
+	if h, err := recordbatch.Parse(result.Records); err == nil && h.Codec() == recordbatch.CodecZstd {
+		c.conn.refuse("a consumer gets zstd, but has not announced that it reads zstd", "topic", topicName(c.server.config.Image(), result.ID.Topic),
+			"fetch_version", version, "client_id", c.header.ClientID, "fix", "if that consumer fails, upgrade it, or write the topic with another compression.type")
 	}
 }
 

@@ -165,6 +165,10 @@ func TestFetchOfZstdByOldClients(t *testing.T) {
 	if got := ask[*kmsg.FetchResponse](t, ts, fetchOf("foo", 7, 0, 1), 4).Topics[0].Partitions[0]; got.ErrorCode != 0 || len(got.RecordBatches) == 0 {
 		t.Errorf("error %d with %d bytes", got.ErrorCode, len(got.RecordBatches))
 	}
+	ask[*kmsg.FetchResponse](t, ts, fetchOf("foo", 7, 0, 1), 10)
+	if n := ts.refused("a consumer gets zstd"); n != 1 {
+		t.Errorf("%d fetches are reported, want only that of version 4", n)
+	}
 }
 
 func TestFetchBoundsWhatClientsAskFor(t *testing.T) {

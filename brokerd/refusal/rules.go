@@ -102,7 +102,8 @@ func addErrorCodes(add func(rule, ...string)) {
 		"INVALID_TRANSACTION_TIMEOUT": "lower the producer's transaction.timeout.ms, or raise transaction.max.timeout.ms",
 		"INVALID_PRODUCER_ID_MAPPING": "restart the producer; an unused transactional id expires after transactional.id.expiration.ms",
 		"ILLEGAL_SASL_STATE":          "if the principal is ANONYMOUS, check that the listener uses SASL, as the client does; otherwise the client has repeated its login, so check connections.max.reauth.ms",
-		"LISTENER_NOT_FOUND":          "add that listener to listeners and advertised.listeners of all brokers",
+		"LISTENER_NOT_FOUND":          "the leader of that partition lacks the listener; add it to listeners and advertised.listeners of all brokers",
+		"REQUEST_TIMED_OUT":           "for Produce, an in-sync follower took longer than the client's request timeout, so check the network between the brokers and the followers' disks and load; for an admin request, check the quorum",
 		"TOPIC_DELETION_DISABLED":     "set delete.topic.enable=true on the quorum nodes if topics may be deleted",
 		"SECURITY_DISABLED":           "set authorizer.class.name on the brokers to use ACLs",
 	} {

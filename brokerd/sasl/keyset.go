@@ -115,7 +115,7 @@ func (s *keySet) find(ctx context.Context, id string) ([]jose.JSONWebKey, error)
 	if fetching == nil {
 		// The key may be new, and another client may have triggered the rate limit. Return a retriable error, because
 		// clients treat a rejection as fatal.
-		return nil, fmt.Errorf("%w: the token is signed with an unknown key, and it is too early to fetch the keys again", ErrUnavailable)
+		return nil, fmt.Errorf("%w: the token's key %.64q was not at sasl.oauthbearer.jwks.endpoint.url a moment ago; if this lasts, publish it there", ErrUnavailable, id)
 	}
 	select {
 	case <-fetching:
