@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -98,6 +99,9 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupC
 		}
 	}
 	r.add(status.failingTasks()...)
+	slices.SortStableFunc(r.Notes, func(a, b *Finding) int { // what the brokers have observed comes before what this machine could not check
+		return cmp.Compare(max(a.Kind.Rank(), finding.Group.Rank()), max(b.Kind.Rank(), finding.Group.Rank()))
+	})
 	r.Healthy = len(r.Problems) == 0
 	return d, nil
 }

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -206,9 +207,17 @@ func (b *probedBroker) notes(img *fsm.Image, now time.Time) []*Finding {
 	if b.current() == nil {
 		notes = append(notes, finding.Note(finding.Unchecked, advice.Step{}, "%s has sent no recent health report, so its disks were not checked", b.name()))
 	}
-	if i := slices.IndexFunc(b.probes, func(p listenerProbe) bool { return p.err != nil && !p.rejectsClient() }); i >= 0 {
-		notes = append(notes, finding.Note(finding.Unchecked, next("if clients cannot either, check its advertised.listeners"),
-			"%s is not fenced, but this machine cannot reach it on listener %s at %s: %v", b.name(), b.probes[i].Name, b.probes[i].Address(), b.probes[i].err))
+	unexplained := func(p listenerProbe) bool {
+		return p.err != nil && !p.rejectsClient() && !(p.dropped() && b.connectionRefusal() != nil)
+	}
+	if i := slices.IndexFunc(b.probes, unexplained); i >= 0 {
+		p := b.probes[i]
+		checks := networkChecks(p.Address(), client.DialFailureOf(p.err), p.connected)
+		if !p.connected || errors.Is(p.err, errOtherBroker) {
+			checks = "its advertised.listeners, " + checks
+		}
+		notes = append(notes, finding.Note(finding.Unchecked, next("if clients or followers cannot either, check %s", checks),
+			"%s is not fenced, but this machine cannot reach it on listener %s at %s: %v", b.name(), p.Name, p.Address(), p.err))
 	}
 	if listener, expires := b.firstExpiry(); listener != "" {
 		notes = append(notes, expiryNote(b.name(), expires, now))
