@@ -303,7 +303,7 @@ func (c *Core) markInDoubt(f *proposal) {
 // Responding at the timeout would be simpler, but every such response would have to be OUTCOME_UNKNOWN.
 func (c *Core) onObserved(now time.Time, o Observed) {
 	if !o.Claim {
-		c.observeInDoubt(o)
+		c.observeEntry(o)
 		return
 	}
 	if !o.Applied {
@@ -318,18 +318,26 @@ func (c *Core) onObserved(now time.Time, o Observed) {
 		c.claim.renews = nil // if it is applied, it counts as a new claim
 	}
 	// After this claim, the guard drops every entry of an earlier one. Entries that took effect were observed before
-	// it, so the remaining ones never will.
+	// it, so the others never will.
 	for i := len(c.inDoubt) - 1; i >= 0; i-- {
 		if f := c.inDoubt[i]; f.claimOffset < o.ClaimOffset {
 			c.removeInDoubt(i)
-			c.resolve(f, false)
+			c.resolve(f, f.applied)
 		}
 	}
 }
 
-// observeInDoubt resolves the proposal in doubt that o describes, if there is one.
-func (c *Core) observeInDoubt(o Observed) {
-	i := slices.IndexFunc(c.inDoubt, func(f *proposal) bool { return f.claimOffset == o.ClaimOffset && f.first == o.FirstOffset })
+// observeEntry resolves the proposal in doubt that o describes. A proposal in flight only keeps the outcome, because
+// its result is still to come. That result can be a timeout, for example if the process was paused in between.
+func (c *Core) observeEntry(o Observed) {
+	isEntry := func(f *proposal) bool { return f.claimOffset == o.ClaimOffset && f.first == o.FirstOffset }
+	if c.phase == Open {
+		if i := slices.IndexFunc(c.tip.inFlight, isEntry); i >= 0 {
+			c.tip.inFlight[i].applied = o.Applied
+			return
+		}
+	}
+	i := slices.IndexFunc(c.inDoubt, isEntry)
 	if i < 0 {
 		return
 	}

@@ -284,6 +284,8 @@ func (c *Core) onOpDeadline(op *Op) {
 // outcomeOf reports whether the entry took effect. If known is false, the answer leaves that open.
 func outcomeOf(f *proposal, a Answer) (applied, known bool) {
 	switch {
+	case f.applied:
+		return true, true
 	case errors.Is(a.Err, ErrNotAppended):
 		return false, true
 	case a.Err != nil:

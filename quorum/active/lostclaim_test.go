@@ -122,6 +122,27 @@ func TestEntryThatCommitsAfterAnErrorCounts(t *testing.T) {
 	}
 }
 
+// A paused process can apply an entry and lose its claim before the Core receives the entry's result.
+func TestAppliedEntryIsNeverReportedAsLost(t *testing.T) {
+	for name, beforeNextClaim := range map[string]func(*node, Propose){
+		"the proposal times out": func(n *node, p Propose) { n.answer(p, Answer{Err: ErrUnknown}) },
+		"leadership is lost":     func(n *node, _ Propose) { n.step(LeadershipHint{Term: 2}) },
+		"nothing else arrives":   func(*node, Propose) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.claimed(1)
+			op := putOp("a")
+			n.step(Submitted{op})
+			p := n.takeProposal()
+			n.apply(p)
+			beforeNextClaim(n, p)
+			n.anotherClaims(2)
+			n.want(op, done)
+		})
+	}
+}
+
 func TestCallersOfALostClaimLearnFromAnotherNodesClaim(t *testing.T) {
 	n := newNode(t, withDepth(2))
 	n.claimed(1)

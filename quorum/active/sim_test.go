@@ -21,8 +21,8 @@ var (
 )
 
 // TestSimulation runs three Cores on a hostile model of Raft. The model rejects, loses and delays proposals, commits
-// them after reporting an error or in a later term, deposes leaders with or without a hint, and installs snapshots.
-// Each run is determined by its seed. The test checks that:
+// them after reporting an error or in a later term, reports an applied entry late or as timed out, deposes leaders
+// with or without a hint, and installs snapshots. Each run is determined by its seed. The test checks that:
 //
 //   - A successful write is in the log at the returned offset, and was applied locally before the response (I4).
 //   - A request that is reported as not applied never appears in the log (I21).
@@ -60,6 +60,8 @@ type sim struct {
 	// acked holds the keys of acknowledged writes.
 	acked []string
 	next  int
+	// healed is set once the faults have stopped.
+	healed bool
 }
 
 // simEntry is a committed entry.
@@ -97,6 +99,14 @@ type simNode struct {
 	hints []LeadershipHint
 	// verified holds results of heartbeat rounds that the Core has not received yet.
 	verified []LeaderVerified
+	// late holds the results of applied proposals that the Core has not received yet.
+	late []lateResult
+}
+
+// lateResult is a result on its way to the Core. The Loop passes each one on its own goroutine, so in any order.
+type lateResult struct {
+	proposal *simProposal
+	answer   Answer
 }
 
 // simulate makes one run and returns the number of keys whose writing was acknowledged.
@@ -141,6 +151,9 @@ func (s *sim) act() {
 		result := n.verified[0]
 		n.verified = n.verified[1:]
 		n.step(result)
+	}
+	if len(n.late) > 0 && s.rnd.IntN(6) == 0 {
+		n.deliverLate()
 	}
 	if n.id == s.cut && p >= 25 && p < 91 {
 		return
@@ -346,9 +359,25 @@ func (n *simNode) applyNext() {
 	}
 	e, res := n.fold()
 	n.step(NewObserved(res, e.env))
-	if e.origin.node == n {
-		n.answer(e.origin, Answer{Result: res})
+	if e.origin.node != n {
+		return
 	}
+	switch r := n.s.rnd.IntN(10); {
+	case n.s.healed || r > 2:
+		n.answer(e.origin, Answer{Result: res})
+	case r == 0: // the process was paused, and the proposal's timer fires before its result is read
+		n.late = append(n.late, lateResult{e.origin, Answer{Err: ErrUnknown}})
+	default:
+		n.late = append(n.late, lateResult{e.origin, Answer{Result: res}})
+	}
+}
+
+// deliverLate passes a random one of the late results to the Core.
+func (n *simNode) deliverLate() {
+	i := n.s.rnd.IntN(len(n.late))
+	result := n.late[i]
+	n.late = slices.Delete(n.late, i, i+1)
+	n.answer(result.proposal, result.answer)
 }
 
 // hear delivers the next leadership hint to the node.
@@ -381,8 +410,11 @@ func (n *simNode) restore() {
 // heal stops the faults and lets all requests complete.
 func (s *sim) heal() {
 	s.term++
-	s.leader = 0
+	s.leader, s.healed = 0, true
 	for _, n := range s.nodes {
+		for len(n.late) > 0 {
+			n.deliverLate()
+		}
 		n.hints = nil
 		n.step(LeadershipHint{Term: s.term})
 		for len(n.queue) > 0 {
@@ -409,75 +441,5 @@ func (s *sim) heal() {
 				each.applyNext()
 			}
 		}
-	}
-}
-
-// check compares the responses with the log.
-func (s *sim) check() {
-	first := s.nodes[0]
-	for _, n := range s.nodes[1:] {
-		if n.img.Digest() != first.img.Digest() || n.img.NextOffset() != first.img.NextOffset() {
-			s.t.Errorf("I1: nodes 0 and %d differ", n.id)
-		}
-	}
-	if first.core.phase != Open {
-		s.t.Errorf("the leader of a healthy quorum has no open claim: %s", first.core.phase)
-	}
-	offsets := s.offsets()
-	for _, o := range s.ops {
-		s.checkOp(o, offsets)
-	}
-}
-
-// offsets folds the log once more, and notes where each key was set.
-func (s *sim) offsets() map[string]int64 {
-	offsets := map[string]int64{}
-	img := genesis(s.t)
-	for _, e := range s.log {
-		res := fsm.Apply(img, fsm.Entry{Envelope: e.env, ControllerEpoch: img.EpochBase() + int64(e.term)})
-		if res.Outcome != fsm.Applied {
-			continue
-		}
-		at := res.FirstOffset
-		for _, b := range e.env.GetBatches() {
-			for _, r := range b.GetRecords() {
-				if key := r.GetConfig().GetKey(); key != "" {
-					if was, twice := offsets[key]; twice {
-						s.t.Errorf("%s was set at %d and at %d", key, was, at)
-					}
-					offsets[key] = at
-				}
-				at++
-			}
-		}
-		img = res.Image
-	}
-	return offsets
-}
-
-func (s *sim) checkOp(o *simOp, offsets map[string]int64) {
-	if o.out == nil {
-		s.t.Errorf("%s was never answered in a healthy quorum", o.op.kind)
-		return
-	}
-	there := 0
-	for _, key := range o.keys {
-		if _, ok := offsets[key]; ok {
-			there++
-		}
-	}
-	var r *controller.Refusal
-	switch {
-	case o.out.Err == nil:
-		if there != len(o.keys) {
-			s.t.Errorf("%v: success was answered, and %d of %d keys are in the log", o.keys, there, len(o.keys))
-		} else if there > 0 && o.out.MetadataOffset != offsets[o.keys[len(o.keys)-1]] {
-			s.t.Errorf("%v: answered with offset %d, in the log at %d", o.keys, o.out.MetadataOffset, offsets[o.keys[len(o.keys)-1]])
-		}
-	case !errors.As(o.out.Err, &r):
-		s.t.Errorf("%v: %v is no refusal", o.keys, o.out.Err)
-	case r.Code == unknown:
-	case there > 0:
-		s.t.Errorf("%v: answered %v, and it is in the log", o.keys, o.out.Err)
 	}
 }

@@ -64,6 +64,8 @@ type proposal struct {
 	claimOffset int64
 	first       int64
 	bytes       int
+	// applied is set if this node applied the entry while it was in flight. It overrides any error of the Log.
+	applied bool
 	// after is the tip after the entry.
 	after *fsm.Image
 	// owners are the decisions with a batch in this entry. waiters are the decisions that complete when it is applied:
