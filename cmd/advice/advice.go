@@ -72,6 +72,8 @@ func ForCode(code controllerv1.ErrorCode) string {
 		return "`skiff reassign list` shows the running reassignments"
 	case controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER:
 		return "`skiff quorum status` shows whether a controller is active"
+	case controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN:
+		return "`skiff quorum status` shows whether a controller is active; check `skiff history` before you repeat a change"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION:
 		return "choose another name, using only ASCII letters, digits, '.', '_' and '-'"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS:

@@ -46,7 +46,7 @@ func (c *Client) call(ctx context.Context, repeatable bool, send func(context.Co
 		if !e.mayRepeat(repeatable) {
 			return err
 		}
-		last = err
+		last = lastError(last, e)
 		if ctx.Err() != nil {
 			return c.contextError(ctx, ctx.Err(), last)
 		}

@@ -237,6 +237,21 @@ func TestWithoutAnActiveControllerTheDeadlineSaysThatNothingWasDone(t *testing.T
 	})
 }
 
+// The first attempt may have taken effect. A later attempt that had no effect does not change that.
+func TestUnknownOutcomeSurvivesARejectedRetry(t *testing.T) {
+	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
+		q.Lead(0)
+		register(t, c, 1)
+		q.Node(0).Blackhole(true)
+		q.Lead(1)
+		q.Node(1).SetFault("it rejects every request")
+		_, err := c.CreateTopics(within(t, 10*time.Second), topicsRequest("t"))
+		if e := asError(t, err); e.Code != controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
+			t.Fatalf("got %v", e)
+		}
+	})
+}
+
 func TestCreateTopicsAnswersWithItsOffset(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(2)

@@ -114,6 +114,19 @@ func outcomeUnknown(last error) *Error {
 	}
 }
 
+// lastError returns the error of a call so far, given the error of its earlier attempts and that of the latest. An
+// unknown outcome stays unknown, because a retry that had no effect says nothing about the attempt before it.
+func lastError(earlier error, latest *Error) *Error {
+	const unknown = controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN
+	if CodeOf(earlier) != unknown || latest.Code == unknown {
+		return latest
+	}
+	return &Error{
+		Code:    unknown,
+		Message: fmt.Sprintf("an attempt got no response, so the request may have been applied; last error: %v", latest),
+	}
+}
+
 // otherCluster returns the error for a response from another cluster.
 func otherCluster(addr, own, theirs string) *Error {
 	return &Error{
