@@ -80,7 +80,7 @@ func addLimits(add func(rule, ...string)) {
 }
 
 func addErrorCodes(add func(rule, ...string)) {
-	add(rule{fix: "if the principal should have that right, grant it with `skiff acl add`, or remove the ACL that denies it. A consumer needs Read and a producer Write; both include Describe", command: "skiff acl list"},
+	add(rule{fix: "if the principal should have that right, grant it with `skiff acl add`, or remove the ACL that denies it. A consumer needs Read and a producer Write; both include Describe. If it is a super user, compare super.users of all nodes instead", command: "skiff acl list"},
 		"TOPIC_AUTHORIZATION_FAILED", "GROUP_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED")
 	add(rule{level: routine, fix: "unless another note says why its creation fails, create the topic or the partition, or correct the client; auto.create.topics.enable decides whether clients can create topics by using them", command: "skiff topic list"},
 		"UNKNOWN_TOPIC_OR_PARTITION")

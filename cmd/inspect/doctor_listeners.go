@@ -161,8 +161,10 @@ func networkChecks(address string, failure quorumv1.DialFailure, connected bool)
 	switch {
 	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED:
 		return "the security protocol, ssl.enabled.protocols and ssl.cipher.suites of " + address
+	case certificateProblem("", "", failure, "") != nil:
+		return "the host names and the dates in the certificate of " + address + ", and that the truststore has its CA"
 	case connected:
-		return "the load of that broker, and the bandwidth, the packet loss and any firewall or proxy on the way to " + address
+		return "the load of that broker, and the bandwidth, the MTU, the packet loss and any firewall or proxy on the way to " + address
 	case failure == quorumv1.DialFailure_DIAL_FAILURE_REFUSED:
 		checks = "the listening address and the firewall of " + address
 	}

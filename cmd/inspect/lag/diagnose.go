@@ -327,10 +327,14 @@ func (g *Group) checkUnknown() {
 	if list := g.where(func(o *Offset) bool { return o.consumed && o.Uncommitted > 0 }); len(list) > 0 {
 		mark(list, WithoutCommits)
 		g.Diagnosis.Provisional = g.Diagnosis.Provisional || len(g.Members) > 0 && g.Time.Sub(g.stateSince) < Patience
+		check := "check that the consumers run and commit"
+		if o := list[0]; o.Member != nil {
+			check = fmt.Sprintf("check the log of member %s, which owns %s", *o.Member, o.Name())
+		}
 		g.Diagnosis.add(symptom{
 			condition: WithoutCommits, command: g.Command("group describe", ""),
 			cause: "the group has no committed offset in " + partitionNames(list) + ", so it is unknown which of those records it has read",
-			fix: "check that the consumers run and commit, and whether offsets.retention.minutes has removed older commits; " +
+			fix: check + ", and whether offsets.retention.minutes has removed older commits; " +
 				"without a commit, auto.offset.reset decides whether a new consumer reads all these records or none",
 		})
 	}
