@@ -3,6 +3,8 @@ package quorum
 import (
 	"context"
 	"net"
+	"sync/atomic"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/loglimit"
@@ -24,11 +26,36 @@ func (m *member) serveKafka() {
 	defer peers.Close()
 	server := &kafkaport.Server{
 		Quorum: localQuorum{peers, m.machine.image.Load, m.voters}, Image: m.machine.image.Load,
-		Status: m.node.statusProto, Authorize: m.node.authorizer.Authorize,
+		Status: m.node.statusProto, Authorize: m.node.authorizer.Authorize, Misdirected: m.misdirected.record,
 		Log: loglimit.New(m.local.logger.Named("kafka"), loglimit.DefaultInterval), Panics: m.local.cfg.Panics,
 	}
 	m.node.mux.HandleKafka(func(conn net.Conn) { server.Serve(m.local.ctx, conn) })
 	<-m.local.ctx.Done()
+}
+
+// misdirectedFor is how long the status shows a client that took this node for a broker. Such a client retries sooner.
+const misdirectedFor = time.Minute
+
+// misdirectedClients remembers the latest Kafka client that took this node for a broker.
+type misdirectedClients struct {
+	latest atomic.Pointer[misdirectedClient]
+}
+
+type misdirectedClient struct {
+	address string
+	at      time.Time
+}
+
+func (c *misdirectedClients) record(from net.Addr) {
+	c.latest.Store(&misdirectedClient{from.String(), time.Now()})
+}
+
+// recent returns the address of that client, or "" if there was none within misdirectedFor.
+func (c *misdirectedClients) recent() string {
+	if latest := c.latest.Load(); latest != nil && time.Since(latest.at) < misdirectedFor {
+		return latest.address
+	}
+	return ""
 }
 
 // localQuorum starts a change on this node, and follows it through the client. The leader may change in between, for

@@ -236,6 +236,7 @@ func TestOtherKafkaClientsAreClosedAndLogged(t *testing.T) {
 		"Metadata":         {string(wire.FormatRequest(&kmsg.MetadataRequest{}, "test", 1)), needsBroker},
 		"a newer version":  {string(wire.FormatRequest(&kmsg.RemoveRaftVoterRequest{Version: 1}, "test", 1)), "RemoveRaftVoter has version 1, expected 0 to 0"},
 		"a frame of 8 MiB": {"\x00\x80\x00\x00", "invalid frame size 8388608"},
+		"only ApiVersions": {apiVersions, needsBroker},
 		"half a frame":     {apiVersions + apiVersions[:6], ""},
 	} {
 		bubble(t, func(t *testing.T) {
@@ -245,7 +246,11 @@ func TestOtherKafkaClientsAreClosedAndLogged(t *testing.T) {
 			q.want(err, "")
 			defer conn.Close()
 			fmt.Fprint(conn, tc.sends)
-			if _, err := io.ReadAll(conn); time.Since(began) > 5*time.Second {
+			limit := 5 * time.Second
+			if tc.sends == apiVersions {
+				limit += time.Second // the node waits 5 s for the next request
+			}
+			if _, err := io.ReadAll(conn); time.Since(began) > limit {
 				t.Errorf("%s: closed after %v with %v", name, time.Since(began), err)
 			}
 			if tc.logs != "" {

@@ -55,6 +55,7 @@ type member struct {
 	observers *rpc.Observers
 	server    *grpc.Server
 
+	misdirected misdirectedClients
 	// caughtUp is set by keepsUp.
 	caughtUp atomic.Bool
 	// frozen wakes followLeadership when the image freezes.

@@ -126,6 +126,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		out.Voters, out.DiskLow = m.peers.votersProto(), m.space.low.Load()
 		out.SecondQuorum, out.RolledBack = m.successor.secondQuorumText(), m.rollback.reason()
 		out.DiskStalled, out.PeerProblems = m.watchdog.reason(), m.peers.problemsProto()
+		out.MisdirectedClient = m.misdirected.recent()
 		out.Learners, out.CopyingHistory = m.peers.serversProto(raft.Nonvoter), m.history.backfill.CopyingPrefix()
 		if s.Active {
 			out.Membership = m.voters.membershipProto(m.voters.state(), fsm.QuorumVoter{})

@@ -98,7 +98,7 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupC
 			r.add(groups(ctx, brokers)...)
 		}
 	}
-	r.add(status.failingTasks()...)
+	r.add(status.refusals()...)
 	slices.SortStableFunc(r.Notes, func(a, b *Finding) int { // what the brokers have observed comes before what this machine could not check
 		return cmp.Compare(max(a.Kind.Rank(), finding.Group.Rank()), max(b.Kind.Rank(), finding.Group.Rank()))
 	})

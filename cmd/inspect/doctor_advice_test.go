@@ -45,6 +45,39 @@ func TestDoctorFindsANetworkThatDropsLargePackets(t *testing.T) {
 	})
 }
 
+// Like librdkafka, the client reads the list of APIs and then keeps its connection.
+func TestDoctorFindsAClientAtTheQuorumPort(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := replicatedCluster(t, 1, nil)
+		conn, err := configOf(c.Quorum).Dial(t.Context(), c.Quorum.Nodes[0].Addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := wire.NewConn(conn, wire.Options{}).Request(t.Context(), &kmsg.ApiVersionsRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		const note = "is not the address of a broker"
+		checkDoctor(t, c, "", "", note, "bootstrap.servers")
+		time.Sleep(time.Minute)
+		if text := examine(t, configOf(c.Quorum)).text(); strings.Contains(text, note) {
+			t.Errorf("the note stays after the client has left: %s", text)
+		}
+	})
+}
+
+func TestARejectedCertificateIsNotBlamedOnTheNetwork(t *testing.T) {
+	for _, failure := range []quorumv1.DialFailure{
+		quorumv1.DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA, quorumv1.DialFailure_DIAL_FAILURE_SERVER_HOST_NAME,
+		quorumv1.DialFailure_DIAL_FAILURE_SERVER_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_SERVER_CERTIFICATE,
+	} {
+		if checks := networkChecks("b1:9092", failure, true); !strings.Contains(checks, "truststore") || strings.Contains(checks, "firewall") {
+			t.Errorf("%s: the advice is to check %s", failure, checks)
+		}
+	}
+}
+
 func TestADeniedFileIsNotTreatedAsDamage(t *testing.T) {
 	b := &probedBroker{Broker: &fsm.Broker{ID: 1}, health: &quorumv1.BrokerHealth{FailedReplicas: []*quorumv1.FailedReplica{{Topic: "t", Denied: true}}}}
 	if fix := b.offlineReplicas(nil).Fix; !strings.Contains(fix, "limit") || strings.Contains(fix, "backup") {

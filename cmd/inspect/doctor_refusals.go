@@ -135,9 +135,14 @@ func (p listenerProbe) dropped() bool {
 	return p.connected && p.err != nil && !errors.Is(p.err, errOtherBroker) && certificateProblem("", "", client.DialFailureOf(p.err), "") == nil
 }
 
-// failingTasks returns the background tasks of quorum nodes that fail. The quorum works without them.
-func (s Quorum) failingTasks() (list []*Finding) {
+// refusals returns the clients that quorum nodes refuse, and their background tasks that fail. The quorum works anyway.
+func (s Quorum) refusals() (list []*Finding) {
 	for _, n := range s.Nodes {
+		if from := n.result.Status.GetMisdirectedClient(); from != "" {
+			list = append(list, finding.Note(finding.Refusal,
+				next("put the address of a broker into bootstrap.servers of that client; `skiff broker list` shows them"),
+				"a Kafka client at %s has connected to %s in the last minute, but %s is not the address of a broker", from, n.name(), n.Address))
+		}
 		if failure := n.result.Status.GetHistoryError(); failure != "" {
 			list = append(list, finding.New(finding.Refusal, next("check the free space and the permissions of its data directory"),
 				"%s cannot write its history, which delays its snapshots: %s", n.name(), failure))

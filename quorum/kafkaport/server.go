@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -29,6 +30,9 @@ const (
 	requestPause = 20 * time.Millisecond
 	// idleTimeout is the default of Kafka's connections.max.idle.ms. Java clients close a connection before that.
 	idleTimeout = 10 * time.Minute
+	// firstRequestTimeout is the idle timeout until the first request other than ApiVersions. Kafka's tool sends that at
+	// once. librdkafka finds no Metadata in the response to ApiVersions, and would keep its connection without a request.
+	firstRequestTimeout = 5 * time.Second
 )
 
 // Server serves the Kafka connections of one quorum node. All fields are required. It is safe for concurrent use.
@@ -40,6 +44,8 @@ type Server struct {
 	Status func() *quorumv1.StatusResponse
 	// Authorize is [rpc.Authorizer.Authorize].
 	Authorize func(ctx context.Context, from net.Addr, method string, message any) error
+	// Misdirected receives the address of each client that needs a broker.
+	Misdirected func(net.Addr)
 	// Log must be rate-limited, because any peer can trigger its lines.
 	Log    loglimit.Logger
 	Panics *loglimit.Panics
@@ -54,6 +60,7 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) {
 	var network net.Error
 	switch err := s.Panics.Catch("Kafka request", func() error { return s.serve(ctx, conn) }); {
 	case errors.Is(err, errNotForQuorumNodes):
+		s.Misdirected(conn.RemoteAddr())
 		s.Log.Warn("a Kafka client connected to the quorum port, which serves only kafka-metadata-quorum.sh; point the client at a broker",
 			"address", conn.RemoteAddr().String())
 	case ctx.Err() != nil, errors.Is(err, io.EOF), errors.Is(err, loglimit.ErrPanic), errors.As(err, &network): // a normal end, or logged already
@@ -66,10 +73,10 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) {
 func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	reader, served := bufio.NewReaderSize(conn, requestBytesMax), false
 	for {
-		frame, err := readRequest(conn, reader)
-		if errors.Is(err, io.EOF) && !served {
-			return errNotForQuorumNodes // such a client finds no Metadata in the response to ApiVersions, and disconnects
+		if err := awaitRequest(conn, reader, served); err != nil {
+			return err
 		}
+		frame, err := readRequest(conn, reader)
 		if err != nil {
 			return err
 		}
@@ -95,14 +102,24 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	}
 }
 
+// awaitRequest waits for the first byte of a request. served is false while the client has sent only ApiVersions.
+func awaitRequest(conn net.Conn, reader *bufio.Reader, served bool) error {
+	timeout := firstRequestTimeout
+	if served {
+		timeout = idleTimeout
+	}
+	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	_, err := reader.Peek(1)
+	if !served && (errors.Is(err, io.EOF) || errors.Is(err, os.ErrDeadlineExceeded)) {
+		return errNotForQuorumNodes
+	}
+	return err
+}
+
 // readRequest returns the next frame.
 func readRequest(conn net.Conn, reader *bufio.Reader) ([]byte, error) {
-	if err := conn.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {
-		return nil, err
-	}
-	if _, err := reader.Peek(1); err != nil {
-		return nil, err
-	}
 	if err := conn.SetReadDeadline(time.Now().Add(transferTimeout)); err != nil {
 		return nil, err
 	}

@@ -570,9 +570,11 @@ type StatusResponse struct {
 	// history_error says why the node cannot write its history, or is empty.
 	HistoryError string `protobuf:"bytes,95,opt,name=history_error,json=historyError,proto3" json:"history_error,omitempty"`
 	// archive_error says why the last attempt to archive a snapshot failed, or is empty.
-	ArchiveError  string `protobuf:"bytes,96,opt,name=archive_error,json=archiveError,proto3" json:"archive_error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ArchiveError string `protobuf:"bytes,96,opt,name=archive_error,json=archiveError,proto3" json:"archive_error,omitempty"`
+	// misdirected_client is the address of a Kafka client that took this node for a broker in the last minute, or empty.
+	MisdirectedClient string `protobuf:"bytes,97,opt,name=misdirected_client,json=misdirectedClient,proto3" json:"misdirected_client,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -909,6 +911,13 @@ func (x *StatusResponse) GetHistoryError() string {
 func (x *StatusResponse) GetArchiveError() string {
 	if x != nil {
 		return x.ArchiveError
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetMisdirectedClient() string {
+	if x != nil {
+		return x.MisdirectedClient
 	}
 	return ""
 }
@@ -2270,7 +2279,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xdb\f\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x8a\r\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -2320,7 +2329,8 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\ajoining\x18G \x01(\tR\ajoining\x12\x14\n" +
 	"\x05wiped\x18H \x01(\bR\x05wiped\x12#\n" +
 	"\rhistory_error\x18_ \x01(\tR\fhistoryError\x12#\n" +
-	"\rarchive_error\x18` \x01(\tR\farchiveErrorJ\x04\b\x1a\x10\x1b\"\xdf\x01\n" +
+	"\rarchive_error\x18` \x01(\tR\farchiveError\x12-\n" +
+	"\x12misdirected_client\x18a \x01(\tR\x11misdirectedClientJ\x04\b\x1a\x10\x1b\"\xdf\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +
