@@ -1,6 +1,9 @@
 package controller
 
 import (
+	"math"
+	"time"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -43,4 +46,18 @@ func (e *Env) handedOver(img *fsm.Image, broker int32) bool {
 		offset = img.AppliedOffset()
 	}
 	return offset <= e.Liveness.LowestActiveOffset(img)
+}
+
+// redirectTime is the shortest controlled shutdown in a cluster with transactions. Kafka needs up to that long, because
+// it waits for heartbeats that come every 2 s.
+const redirectTime = 2 * time.Second
+
+// redirectsProducers reports whether a broker should stay, to tell transactional producers that their coordinator has
+// moved. librdkafka 2.16 learns that only from NOT_COORDINATOR. If the broker leaves the metadata first, the producer
+// hangs (confluentinc/librdkafka#5511). Skiff's heartbeats alone would give it a third of a second.
+func (e *Env) redirectsProducers(img *fsm.Image, broker int32) bool {
+	if _, used := img.TopicByName(fsm.TransactionsTopic); !used || e.Liveness.LowestActiveOffset(img) == math.MaxInt64 {
+		return false // without another active broker, the producers have nowhere to go
+	}
+	return e.Now.Sub(e.Liveness.brokers[broker].shutdownBegan) < redirectTime
 }

@@ -152,7 +152,7 @@ func (e *Env) nextState(img *fsm.Image, b *fsm.Broker, req *controllerv1.Session
 		return stateControlledShutdown
 	case now == stateUnfenced && req.GetWantShutDown():
 		return stateShutdownNow
-	case now == stateControlledShutdown && img.NumLedBy(b.ID) == 0 && e.handedOver(img, b.ID):
+	case now == stateControlledShutdown && img.NumLedBy(b.ID) == 0 && e.handedOver(img, b.ID) && !e.redirectsProducers(img, b.ID):
 		return stateShutdownNow
 	}
 	return now
@@ -178,8 +178,8 @@ func (e *Env) transition(img *fsm.Image, b *fsm.Broker, next brokerState, req *c
 		records := e.beginShutdown(img, b)
 		why := reason("controlled_shutdown", "broker %d began a controlled shutdown", b.ID)
 		d.Batches = e.batches(img, why, records)
-		offset := img.AppliedOffset() + int64(len(records))
-		d.Update = func(s *SoftState) { s.Liveness.SetControlledShutdownOffset(b.ID, offset) }
+		offset, now := img.AppliedOffset()+int64(len(records)), e.Now
+		d.Update = func(s *SoftState) { s.Liveness.SetControlledShutdownOffset(b.ID, offset, now) }
 	}
 	return d
 }

@@ -70,7 +70,7 @@ func checkNextState(t *testing.T, in heartbeatInput, want brokerState) {
 	b, _ := w.img.Broker(1)
 	shutdownOffset := w.img.AppliedOffset()
 	w.liveness.Touch(1, b.Epoch, 0, w.env.Now)
-	w.liveness.SetControlledShutdownOffset(1, shutdownOffset)
+	w.liveness.SetControlledShutdownOffset(1, shutdownOffset, time.Time{})
 	other, _ := w.img.Broker(2)
 	if in.others {
 		w.liveness.Touch(2, other.Epoch, shutdownOffset, w.env.Now)

@@ -75,6 +75,8 @@ type contact struct {
 	// shutdownOffset is the metadata offset that all active brokers must apply before this broker may stop. It is
 	// unknownOffset outside a controlled shutdown.
 	shutdownOffset int64
+	// shutdownBegan is when shutdownOffset was set.
+	shutdownBegan time.Time
 	// disksChanged is when this controller last recorded a change of the broker's unwritable directories, or zero.
 	disksChanged time.Time
 	// offered is when the broker last gave up a leadership that it could not serve. It gets none back for offerPause.
@@ -373,9 +375,9 @@ func (l *Liveness) ControlledShutdownOffset(id int32) (int64, bool) {
 
 // SetControlledShutdownOffset sets the offset that a controlled shutdown waits for. Only the first call counts, because
 // a moving target could delay the shutdown forever.
-func (l *Liveness) SetControlledShutdownOffset(id int32, offset int64) {
+func (l *Liveness) SetControlledShutdownOffset(id int32, offset int64, now time.Time) {
 	if c, ok := l.brokers[id]; ok && c.shutdownOffset == unknownOffset {
-		c.shutdownOffset = offset
+		c.shutdownOffset, c.shutdownBegan = offset, now
 		l.brokers[id] = c
 	}
 }

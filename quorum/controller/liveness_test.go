@@ -86,13 +86,13 @@ func TestABrokerNeverHeardExpiresASessionAfterTheClaim(t *testing.T) {
 func TestControlledShutdownOffsetIsSetOnce(t *testing.T) {
 	l := NewLiveness(time.Second, LongSessionTimeout)
 	now := time.Unix(0, 0)
-	l.SetControlledShutdownOffset(1, 5)
+	l.SetControlledShutdownOffset(1, 5, now)
 	if _, ok := l.ControlledShutdownOffset(1); ok {
 		t.Error("an offset is kept for a broker that was never heard")
 	}
 	l.Touch(1, 10, 0, now)
-	l.SetControlledShutdownOffset(1, 5)
-	l.SetControlledShutdownOffset(1, 6)
+	l.SetControlledShutdownOffset(1, 5, now)
+	l.SetControlledShutdownOffset(1, 6, now)
 	if got, ok := l.ControlledShutdownOffset(1); !ok || got != 5 {
 		t.Errorf("offset %d %t, want 5", got, ok)
 	}
@@ -100,7 +100,7 @@ func TestControlledShutdownOffsetIsSetOnce(t *testing.T) {
 	if _, ok := l.ControlledShutdownOffset(1); ok {
 		t.Error("the offset outlives the fencing")
 	}
-	l.SetControlledShutdownOffset(1, 7)
+	l.SetControlledShutdownOffset(1, 7, now)
 	l.Touch(1, 11, 0, now)
 	if _, ok := l.ControlledShutdownOffset(1); ok {
 		t.Error("the offset outlives the incarnation")
