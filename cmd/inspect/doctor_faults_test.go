@@ -315,10 +315,12 @@ func TestDoctorFindsReplicasAndMovesThatDoNotCatchUp(t *testing.T) {
 		for range 3 { // one fetch cannot return it all
 			produce(t, c, "orders", 0, make([]byte, 900<<10))
 		}
+		time.Sleep(time.Second) // the ISR shrinks and the high watermark moves; the throttle ends beyond that
 		c.Start(follower)
 		time.Sleep(5 * time.Second)
 		checkCause(t, examine(t, configOf(c.Quorum)).Problems, "", "")
 		checkDoctor(t, c, finding.Replication, fmt.Sprintf("1 replicas of broker %d are not in their ISR, for example orders-0: its fetches succeed", follower.ID), "1 are under-replicated")
+		checkDoctor(t, c, "", "") // it catches up first; a throttled follower would hold the high watermark, and so hide the lag of the move
 
 		var move kadm.AlterPartitionAssignmentsReq
 		move.Assign("orders", 0, []int32{replicas[0], target})
