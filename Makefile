@@ -43,7 +43,7 @@ go build -v -trimpath $(2) $(1) 2>&1 | while IFS= read -r line; do \
 done
 endef
 
-INTO_BIN = -ldflags '-X github.com/skiffmq/skiff/cmd/daemon.release=$(RELEASE)' -o bin/
+INTO_BIN = -ldflags '-X github.com/skiffmq/skiff/cmd/app/node/daemon.release=$(RELEASE)' -o bin/
 
 ##@ Run
 
@@ -125,7 +125,7 @@ lint: tools ## run the linters, and check that the schema can still read existin
 generate: tools ## generate Go from the schema and docs/reference from the code; format; tidy go.mod
 	buf format -w
 	buf generate --template proto/buf.gen.yaml
-	CGO_ENABLED=0 go test -trimpath -tags invariants -run '^TestReferenceOf' ./cmd/config ./cmd/daemon ./cmd/skiff/command ./test/monitoring ./test/helm -rewrite
+	CGO_ENABLED=0 go test -trimpath -tags invariants -run '^TestReferenceOf' ./cmd/app/node/config ./cmd/app/node/daemon ./cmd/app/cli ./test/monitoring ./test/helm -rewrite
 	golangci-lint fmt ./...
 	go mod tidy
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/localcluster/netns"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster/netns"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 

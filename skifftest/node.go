@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // Node is a broker or a quorum node.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/daemon/brokercmd"
-	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/brokercmd"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/quorumcmd"
 )
 
 // nodeVariable marks a copy of the test binary that must run as a node (ADR 0056).

@@ -4,8 +4,8 @@ package main
 import (
 	"os"
 
-	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/daemon/brokercmd"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/brokercmd"
 )
 
 func main() {

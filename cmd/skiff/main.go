@@ -6,8 +6,8 @@ import (
 	"context"
 	"os"
 
-	"github.com/skiffmq/skiff/cmd/scripts"
-	"github.com/skiffmq/skiff/cmd/skiff/command"
+	"github.com/skiffmq/skiff/cmd/app/cli"
+	"github.com/skiffmq/skiff/cmd/app/image/scripts"
 )
 
 func main() {
@@ -15,5 +15,5 @@ func main() {
 	if code, found := scripts.Run(context.Background(), process); found {
 		os.Exit(code)
 	}
-	os.Exit(command.Main(os.Args[1:], os.Stdout, os.Stderr))
+	os.Exit(cli.Main(os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	command "github.com/skiffmq/skiff/cmd/skiff/command"
+	"github.com/skiffmq/skiff/cmd/app/cli"
 	"github.com/skiffmq/skiff/test/harness"
 )
 
@@ -52,7 +52,7 @@ func (k tool) warns(words string, args ...string) {
 	if slices.Contains(args, "brokerd") {
 		dir = "--data-dir"
 	}
-	code := command.Main(append(args, dir, k.c.Dir()), &stdout, &stderr)
+	code := cli.Main(append(args, dir, k.c.Dir()), &stdout, &stderr)
 	if code != 0 || !strings.Contains(stderr.String(), words) {
 		k.t.Errorf("%q: want exit status 0 and %q, got %d, %q", args, words, code, stderr.String())
 	}

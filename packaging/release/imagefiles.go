@@ -20,7 +20,7 @@ var ownScripts = [][2]string{
 	{"launcher", "env timeout xargs"}, {"pgrep", "pgrep pkill jps"}, {"ps", "ps"}, {"grep", "grep"}, {"nohup", "nohup"}, {"getent", "getent"},
 }
 
-// kafkaScripts are the names under which skiff runs one of Kafka's scripts (cmd/scripts), without kafka- and .sh.
+// kafkaScripts are the names under which skiff runs one of Kafka's scripts (cmd/app/image/scripts), without kafka- and .sh.
 const kafkaScripts = `acls broker-api-versions cluster configs console-consumer console-producer consumer-groups delegation-tokens delete-records
 	dump-log features get-offsets leader-election log-dirs metadata-quorum metadata-shell reassign-partitions server-start storage topics transactions`
 

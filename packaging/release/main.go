@@ -92,7 +92,7 @@ func (r *release) binary(system, arch string) (string, error) {
 	}
 	log.Printf("compiling for %s/%s", system, arch)
 	cmd := exec.Command("go", "build", "-C", "..", "-trimpath", "-buildvcs=false", "-o", path,
-		"-ldflags", "-s -w -X github.com/skiffmq/skiff/cmd/daemon.release="+r.version, "./cmd/skiff")
+		"-ldflags", "-s -w -X github.com/skiffmq/skiff/cmd/app/node/daemon.release="+r.version, "./cmd/skiff")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOAMD64=v1", "GOARM64=v8.0", "GOOS="+system, "GOARCH="+arch)
 	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/tooltest"
+	"github.com/skiffmq/skiff/cmd/app/cli/tooltest"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/archive"

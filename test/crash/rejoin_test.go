@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/skiffmq/skiff/cmd/skiff/command"
+	"github.com/skiffmq/skiff/cmd/app/cli"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/quorum/identity"
@@ -27,7 +27,7 @@ func init() {
 
 func runRejoin(dir string) error {
 	var said bytes.Buffer
-	if code := command.Main([]string{"quorum", "rejoin", "--data-dir", dir, "--force"}, io.Discard, &said); code != 0 {
+	if code := cli.Main([]string{"quorum", "rejoin", "--data-dir", dir, "--force"}, io.Discard, &said); code != 0 {
 		return fmt.Errorf("exit code %d: %s", code, &said)
 	}
 	return nil

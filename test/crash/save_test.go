@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/skiff/command"
+	"github.com/skiffmq/skiff/cmd/app/cli"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/test/crash"
 )
@@ -21,7 +21,7 @@ func saved(dir string) string { return filepath.Join(dir, "x.snapshot") }
 
 // saveFrom saves a snapshot from the broker data directory dir, into the same directory.
 func saveFrom(dir string, said io.Writer) error {
-	if code := command.Main([]string{"snapshot", "save", saved(dir), "--data-dir", dir, "--overwrite"}, io.Discard, said); code != 0 {
+	if code := cli.Main([]string{"snapshot", "save", saved(dir), "--data-dir", dir, "--overwrite"}, io.Discard, said); code != 0 {
 		return fmt.Errorf("exit code %d", code)
 	}
 	return nil

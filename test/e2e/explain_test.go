@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
 	"github.com/skiffmq/skiff/test/harness"
 )
 

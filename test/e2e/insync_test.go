@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/test/harness"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/test/harness"
 )

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/skiff/tooltest"
+	"github.com/skiffmq/skiff/cmd/app/cli/tooltest"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 

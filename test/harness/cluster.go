@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // Timeouts of the harness. They are generous, because a loaded machine is slow.

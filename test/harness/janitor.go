@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // janitorVariable makes the test binary run as the janitor of the directory that it names.

@@ -4,8 +4,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/localcluster/netns"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster/netns"
 	"github.com/skiffmq/skiff/internal/freeport"
 )
 

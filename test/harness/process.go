@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // processTimeout bounds the waits for a process.

@@ -14,7 +14,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/skiffmq/skiff/cmd/skiff/command"
+	"github.com/skiffmq/skiff/cmd/app/cli"
 )
 
 const alertsFile = "../../docs/operate/alerts.yml"
@@ -79,7 +79,7 @@ func checkRule(r rule, cases []scenario) error {
 	if len(words) < 2 || words[0] != "skiff" {
 		return errors.New("it names no skiff command")
 	}
-	cmd, args, err := command.Command().Find(words[1:])
+	cmd, args, err := cli.Command().Find(words[1:])
 	if err == nil {
 		err = cmd.ParseFlags(args)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/test/harness"
 	"github.com/skiffmq/skiff/test/records"

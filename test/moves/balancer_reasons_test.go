@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/inspect"
-	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
 	"github.com/skiffmq/skiff/test/harness"
 )
 

@@ -4,11 +4,11 @@ package main
 import (
 	"os"
 
-	"github.com/skiffmq/skiff/cmd/skiff/command"
+	"github.com/skiffmq/skiff/cmd/app/cli"
 	"github.com/skiffmq/skiff/fsm/leveltest"
 )
 
 func main() {
 	leveltest.MakeUpNextLevel()
-	os.Exit(command.Main(os.Args[1:], os.Stdout, os.Stderr))
+	os.Exit(cli.Main(os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -20,8 +20,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/test/harness"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // cut injects a network fault at a node, and then heals it.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // carriedMost is how long the prober may have been failing when the next step starts. Otherwise a diagnosis could be due

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/cmd/localcluster/netns"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster/netns"
 	"github.com/skiffmq/skiff/internal/pki"
 	"github.com/skiffmq/skiff/internal/pki/pkitest"
 	"github.com/skiffmq/skiff/test/harness"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // cutPower ends nodes at one moment, and leaves on their disks only what was synced. It pauses them first, so that no

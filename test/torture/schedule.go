@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // Kind is a kind of fault.

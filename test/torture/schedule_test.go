@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 func deal(seed uint64, steps int, kinds ...Kind) []Step {

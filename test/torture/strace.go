@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // syscallPatience is how long to wait for the fatal system call. An idle process may never make it; the step then logs

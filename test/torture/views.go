@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/advice"
-	"github.com/skiffmq/skiff/cmd/inspect"
-	"github.com/skiffmq/skiff/cmd/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/test/harness"
 )

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/advice"
-	"github.com/skiffmq/skiff/cmd/inspect"
-	"github.com/skiffmq/skiff/cmd/inspect/explain"
-	"github.com/skiffmq/skiff/cmd/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/test/harness"
 )
 

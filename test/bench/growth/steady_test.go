@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/test/bench/measure"
 )

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 )
 
 // Limits for polling the status of nodes.

@@ -1,4 +1,4 @@
-{{/* Names and labels. Package cmd/kubernetes derives the same names. A list argument starts with the root context. */}}
+{{/* Names and labels. Package cmd/app/image/kubernetes derives the same names. A list argument starts with the root context. */}}
 
 {{- define "skiff.name" -}}
 {{ .Release.Name }}{{ if not (contains "skiff" .Release.Name) }}-skiff{{ end }}

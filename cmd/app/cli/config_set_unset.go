@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// checkUnset rejects unknown keys, because the controller would report a typo as a success. An unknown key that is
+// currently set, for example by a newer version, is accepted.
+func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []string) error {
+	unknown := slices.DeleteFunc(slices.Clone(keys), target.lookup)
+	if len(unknown) == 0 {
+		return nil
+	}
+	if f.onlyBrokers() { // only the quorum lists stored keys that this version does not know
+		return target.unknownKey(unknown[0])
+	}
+	img, err := f.image(cmd)
+	if err != nil {
+		return err
+	}
+	for _, key := range unknown {
+		if _, set := img.ConfigValue(target.resource(), key); !set {
+			return target.unknownKey(key)
+		}
+	}
+	return nil
+}
+
+// configChange returns the set or the unset command.
+func configChange(verb, what string) *cobra.Command {
+	dryRun := false
+	cmd := &cobra.Command{
+		Use:   verb + " topic NAME|group ID|broker ID|cluster " + what,
+		Short: map[string]string{"set": "Set configs of a topic, a group, a broker or the cluster", "unset": "Reset configs of a topic, a group, a broker or the cluster to their defaults"}[verb],
+		Args: func(cmd *cobra.Command, args []string) error {
+			target, err := parseTarget(args)
+			if err == nil && len(target.rest) == 0 {
+				err = exit.Usage(cmd.CommandPath()+" --help", "no keys to %s", verb)
+			}
+			if err == nil {
+				_, err = configChanges(verb, target.rest)
+			}
+			return err
+		},
+		Example: map[string]string{
+			"set":   "  skiff config set topic orders retention.ms=86400000\n  skiff config set group billing consumer.session.timeout.ms=60000\n  skiff config set cluster log.retention.ms=86400000 --dry-run",
+			"unset": "  skiff config unset topic orders retention.ms",
+		}[verb],
+	}
+	f := addFinder(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		target, err := parseTarget(args)
+		if err != nil {
+			return err
+		}
+		changes, err := configChanges(verb, target.rest)
+		if err != nil {
+			return err
+		}
+		if verb == "unset" {
+			if err := f.checkUnset(cmd, target, target.rest); err != nil {
+				return err
+			}
+		}
+		return f.mutate(cmd, dryRun, f.alterConfigs(target, changes))
+	}
+	return dryRunFlag(cmd, &dryRun)
+}
+
+func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, error) {
+	var changes []*controllerv1.ConfigChange
+	for _, word := range words {
+		if verb == "unset" {
+			changes = append(changes, &controllerv1.ConfigChange{Key: word, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE})
+			continue
+		}
+		key, value, found := strings.Cut(word, "=")
+		if !found || key == "" {
+			return nil, exit.Usage("write key=value", "%q is not key=value", word)
+		}
+		changes = append(changes, &controllerv1.ConfigChange{Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value)})
+	}
+	return changes, nil
+}
+
+// alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
+func (f *finder) alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mutation {
+	return mutation{verb: "change configs", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		req := &controllerv1.AlterConfigsRequest{
+			Context: requestContext("AlterConfigs"), ValidateOnly: true,
+			Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
+		}
+		resp, err := c.AlterConfigs(ctx, req)
+		if r := resp.GetRehearsal(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
+			r.Irreversible = append(r.Irreversible, f.deletions(ctx, r.GetRecords())...)
+		}
+		var out outcome
+		if !dryRun && err == nil {
+			for _, text := range resp.GetRehearsal().GetIrreversible() {
+				out.notes = append(out.notes, "warning: "+text)
+			}
+			req.ValidateOnly = false
+			resp, err = c.AlterConfigs(ctx, req)
+		}
+		for _, r := range resp.GetResources() {
+			out.items = append(out.items, target.item(r.GetError()))
+			if r.GetError() == nil {
+				out.notes = append(out.notes, target.warnings(changes)...)
+			}
+		}
+		out.dryRun = resp.GetRehearsal()
+		return out, err
+	}, sendViaBroker: func(ctx context.Context, b viaBroker, validateOnly bool) (out outcome, _ error) {
+		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(target.kind), ResourceName: target.name}
+		for _, c := range changes {
+			op := kmsg.IncrementalAlterConfigOpSet
+			if c.GetOperation() == controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE {
+				op = kmsg.IncrementalAlterConfigOpDelete
+			}
+			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.GetKey(), Op: op, Value: c.Value})
+		}
+		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly, Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+		resp, err := req.RequestWith(ctx, b.cl)
+		if err != nil {
+			return out, err
+		}
+		for _, r := range resp.Resources {
+			out.items = append(out.items, target.item(itemError(r.ErrorCode, r.ErrorMessage)))
+		}
+		return out, nil
+	}}
+}
+
+// deletions calls [inspect.Cluster.Deletions]. A failure must not stop the change, which may be needed to free a disk.
+func (f *finder) deletions(ctx context.Context, change []*metadatav1.Record) []string {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout/2)
+	defer cancel()
+	lines, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]string], error) { return c.Deletions(ctx, change) })
+	if err != nil {
+		return []string{"retention may delete records that could not be counted: " + err.Error()}
+	}
+	return lines
+}
+
+// warnings names the changes that are accepted but have no effect.
+func (t configTarget) warnings(changes []*controllerv1.ConfigChange) []string {
+	configs := map[string]*string{}
+	for _, c := range changes {
+		configs[c.GetKey()] = c.Value
+	}
+	return configWarnings(topicconfig.SchemaOf(t.resource()).Lookup, configs)
+}
+
+// item converts the controller's result for the resource, and adds a next step to errors.
+func (t configTarget) item(err *controllerv1.Error) itemOutcome {
+	changed := item(t.String(), err)
+	switch code := err.GetCode(); {
+	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
+		changed.fix = t.keysFix()
+	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST && t.resource() == fsm.BrokerResource(t.name):
+		changed.fix = t.keysFix() + "; `skiff broker list` shows the broker ids; `skiff config set cluster KEY=VALUE` applies to all brokers"
+	}
+	return changed
+}

@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"runtime/debug"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/console"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/schema"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/sleep"
+)
+
+// consoleGCPercent limits the garbage that large records leave. Go's default would double the history in memory too.
+const consoleGCPercent = 50
+
+func consoleCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "console", Short: "Show the cluster in a browser, as it is and as it was", Args: noArgs,
+		Long: `Serve web pages that show the cluster, every metadata change with its cause, and the state at any
+earlier moment. The console changes nothing; it shows the command for each change. It runs until
+SIGINT or SIGTERM, and also starts while the cluster is down.
+
+It needs Describe on the cluster, and on all topics, groups and transactional ids. The health, the
+time line and the changes come from the quorum. With only --bootstrap-server, the console asks the
+brokers for the quorum's addresses. Until it can read the quorum, it shows only groups, transactions
+and records.
+
+On loopback it has no login. Any other address needs --auth-sasl, --auth-file, or a password for
+the user admin in SKIFF_CONSOLE_PASSWORD. Records are then read with the rights of the user who
+logged in. See docs/operate/security.md.`,
+		Example: "  skiff console\n  skiff console --controllers c1:9093,c2:9093,c3:9093 --listen 127.0.0.1:8080\n" +
+			"  skiff console --listen :9600 --auth-sasl SCRAM-SHA-512 --tls-cert tls.crt --tls-key tls.key",
+	}
+	f := addFinder(cmd)
+	f.clientID = inspect.DoctorClientID
+	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
+	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
+	inherited := cmd.Flags().Uint("listen-fd", 0, "serve on this inherited socket, for skiff up")
+	cmd.Flags().Lookup("listen-fd").Hidden = true
+	access := addConsoleAccess(cmd.Flags())
+	var registryAddress string
+	registryFlag(cmd, &registryAddress)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		registry, err := openRegistry(registryAddress)
+		if err != nil {
+			return err
+		}
+		ctx, _, stop := untilSignal(cmd.Context())
+		defer stop()
+		noQuorum := f.findQuorum(ctx)
+		cluster, err := f.openCluster()
+		if err != nil {
+			return err
+		}
+		defer cluster.Close()
+		listener, err := listenForConsole(*address, *inherited)
+		if err != nil {
+			return err
+		}
+		defer listener.Close()
+		if err := access.open(ctx, cluster, listener.Addr(), cmd.ErrOrStderr()); err != nil {
+			return err
+		}
+		if os.Getenv("GOGC") == "" {
+			debug.SetGCPercent(consoleGCPercent)
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "The console is at %s\n", access.url(listener.Addr()))
+		if noQuorum == nil {
+			return f.newConsole(cluster, registry).Serve(ctx, listener, access.Access)
+		}
+		cmd.PrintErrf("warning: the console shows only groups, transactions and records until it finds the quorum; or pass --controllers: %v\n", noQuorum)
+		return f.serveUntilQuorum(ctx, cluster, registry, listener, access.Access)
+	}
+	return cmd
+}
+
+func (f *finder) newConsole(cluster *inspect.Cluster, registry *schema.Registry) *console.Console {
+	return console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Aim: aimAt(f.clusterFlags()), Timeout: f.timeout, Registry: registry})
+}
+
+// serveUntilQuorum serves a console that has only brokers. When it finds the quorum, a complete console takes over the address.
+func (f *finder) serveUntilQuorum(ctx context.Context, brokers *inspect.Cluster, registry *schema.Registry, listener net.Listener, access console.Access) error {
+	first, served := f.newConsole(brokers, registry), make(chan error, 1)
+	searching, stop := context.WithCancel(ctx)
+	go func() {
+		defer stop()
+		served <- first.Serve(searching, listener, access)
+	}()
+	found := f.awaitQuorum(searching)
+	stop()
+	if err := <-served; err != nil || !found {
+		return err
+	}
+	brokers.Close()
+	access.Logger.Info("found the quorum", "controllers", strings.Join(f.found, ","))
+	cluster, err := f.openCluster()
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	if listener, err = listenForConsole(listener.Addr().String(), 0); err != nil {
+		return err
+	}
+	defer listener.Close()
+	return f.newConsole(cluster, registry).Serve(ctx, listener, access)
+}
+
+const (
+	// findQuorumTimeout is how long a cluster that is down delays the start of the console.
+	findQuorumTimeout = 3 * time.Second
+	// findQuorumPause is the time between two attempts.
+	findQuorumPause = 10 * time.Second
+)
+
+// findQuorum is like needQuorum, but lets the console move on to a new cluster at the same addresses.
+func (f *finder) findQuorum(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, findQuorumTimeout)
+	defer cancel()
+	err := f.needQuorum(ctx)
+	f.clusterID = ""
+	return err
+}
+
+// awaitQuorum repeats findQuorum. It returns false if ctx ends first.
+func (f *finder) awaitQuorum(ctx context.Context) bool {
+	for sleep.For(ctx, findQuorumPause) {
+		if f.findQuorum(ctx) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+func listenForConsole(address string, inherited uint) (net.Listener, error) {
+	if inherited != 0 {
+		socket := os.NewFile(uintptr(inherited), "--listen-fd")
+		defer socket.Close()
+		return net.FileListener(socket)
+	}
+	if _, _, err := net.SplitHostPort(address); err != nil {
+		return nil, exit.Usage("write it as host:port, for example 127.0.0.1:9600", "--listen: %v", err)
+	}
+	listener, err := net.Listen("tcp", address)
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		return nil, exit.Failed("open that address if it is a console, or choose another port with --listen", "another process already listens on %s", address)
+	case err != nil:
+		return nil, exit.Failed("pass an address of this machine with --listen", "%v", err)
+	}
+	return listener, nil
+}
+
+// clusterName returns a name that is easier to recognise than the cluster id, or "".
+func (f *finder) clusterName() string {
+	if found, err := f.find(); err == nil && found.local {
+		return cmp.Or(f.profile, "local")
+	}
+	return f.profile
+}

@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+func electCommand() *cobra.Command {
+	var awaiting, preferred, unclean, now, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "elect --preferred|--unclean|--awaiting [TOPIC-PARTITION...]",
+		Short: "Elect partition leaders",
+		Args:  partitionNames,
+		Long: `Elect leaders for the named partitions, or for all partitions if none are named.
+
+--preferred moves leadership to the first replica of each partition, if that replica is in sync.
+
+--unclean elects the live replica with the longest log if a partition has no leader. Records that
+this replica lacks are lost, including acknowledged ones.
+
+--awaiting is for partitions that wait for a missing broker after a restore. It elects the replica
+with the most complete log among those that have reported. Records that only the missing broker has
+are lost. Until recovery.election.wait.ms has passed, it also requires --now.`,
+		Example: "  skiff elect --preferred\n  skiff elect --unclean --dry-run orders-0\n  skiff quorum awaiting\n  skiff elect --awaiting --dry-run\n  skiff elect --awaiting --now orders-0",
+	}
+	f := addFinder(cmd)
+	cmd.RunE = func(cmd *cobra.Command, names []string) error {
+		switch {
+		case awaiting && !preferred && !unclean:
+			return f.electAwaiting(cmd, names, now, dryRun)
+		case preferred && !awaiting && !unclean && !now:
+			return f.elect(cmd, controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, names, dryRun)
+		case unclean && !awaiting && !preferred && !now:
+			return f.elect(cmd, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, names, dryRun)
+		}
+		return exit.Usage("pass exactly one of --preferred, --unclean and --awaiting; --now requires --awaiting", "missing or conflicting election type")
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&preferred, "preferred", false, "elect the first replica of each partition, if it is in sync")
+	flags.BoolVar(&unclean, "unclean", false, "where there is no leader, elect the live replica with the longest log; may lose records")
+	flags.BoolVar(&awaiting, "awaiting", false, "after a restore, elect leaders without the missing brokers; may lose records")
+	flags.BoolVar(&now, "now", false, "with --awaiting: do not wait for recovery.election.wait.ms to pass")
+	flags.BoolVar(&dryRun, "dry-run", false, "show the result of the elections without changing anything")
+	return cmd
+}
+
+// elect requests preferred or unclean elections.
+func (f *finder) elect(cmd *cobra.Command, kind controllerv1.ElectionType, names []string, dryRun bool) error {
+	var partitions []*controllerv1.TopicPartition
+	for _, name := range names {
+		topic, partition, err := parsePartition(name)
+		if err != nil {
+			return err
+		}
+		partitions = append(partitions, &controllerv1.TopicPartition{Topic: topic, PartitionId: partition})
+	}
+	return f.mutate(cmd, dryRun, mutation{verb: "elect", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		resp, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{Context: requestContext("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun})
+		out := outcome{dryRun: resp.GetRehearsal()}
+		for _, p := range resp.GetPartitions() {
+			out.items = append(out.items, item(partitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
+		}
+		return out, err
+	}})
+}
+
+// electAwaitingResult is what elect --awaiting prints.
+type electAwaitingResult struct {
+	DryRun    bool               `json:"dry_run"`
+	Elections []recoveryElection `json:"elections"`
+	Refused   []string           `json:"refused"`
+}
+
+// electAwaiting elects leaders among the replicas that have reported so far.
+func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun bool) error {
+	partitions, err := parsePartitions(names)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	c, _, err := f.quorum(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	resp, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
+	if err != nil {
+		return advice.QuorumError("elect", err)
+	}
+	if refused := resp.GetError(); refused != nil {
+		return exit.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
+	}
+	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
+	table := awaitingStatus{}.table()
+	for _, e := range resp.GetElections() {
+		election := electionOf(e)
+		value.Elections = append(value.Elections, election)
+		election.addTo(&table)
+	}
+	var refused failedItems
+	for _, r := range resp.GetRefused() {
+		refused.add(partitionText(r.GetTopic(), r.GetPartitionId()), r.GetError().GetMessage())
+		value.Refused = append(value.Refused, partitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
+	}
+	if dryRun {
+		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
+	}
+	if err := output.Print(cmd.OutOrStdout(), f.format, value, table); err != nil {
+		return err
+	}
+	if len(value.Refused) > 0 {
+		return exit.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), refused.text())
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// firstError returns the first non-nil error.
+func firstError(errs ...error) error {
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		return errs[i]
+	}
+	return nil
+}
+
+// The limits of an error that lists failed items.
+const causesMax, itemsPerCauseMax = 5, 3
+
+// failedItems groups failed items by their error. The zero value is empty.
+type failedItems struct {
+	causes []string // in the order of their first item
+	items  map[string][]string
+}
+
+func (b *failedItems) add(item, cause string) {
+	if b.items == nil {
+		b.items = map[string][]string{}
+	}
+	if b.items[cause] == nil {
+		b.causes = append(b.causes, cause)
+	}
+	b.items[cause] = append(b.items[cause], item)
+}
+
+func (b *failedItems) isEmpty() bool { return len(b.causes) == 0 }
+
+// text returns for example "a-0, a-3, a-6 and 20 more: broker 1 is down; b-0: no such topic".
+func (b *failedItems) text() string {
+	var parts []string
+	others := 0
+	for i, cause := range b.causes {
+		items := b.items[cause]
+		if i >= causesMax {
+			others += len(items)
+			continue
+		}
+		names := strings.Join(items[:min(len(items), itemsPerCauseMax)], ", ")
+		if more := len(items) - itemsPerCauseMax; more > 0 {
+			names += fmt.Sprintf(" and %d more", more)
+		}
+		parts = append(parts, names+": "+cause)
+	}
+	if others > 0 {
+		parts = append(parts, fmt.Sprintf("%d more failed for other reasons", others))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// failures collects per-item errors of a command that continues with the other items.
+type failures struct {
+	failed failedItems
+	fix    string // next step for the first error that has one
+}
+
+func (f *failures) add(item string, err error, message string) {
+	if f.fix == "" {
+		f.fix = advice.ForError(err)
+	}
+	f.failed.add(item, advice.KafkaMessage(err, message))
+}
+
+// report prints the successful items, and returns an error that lists the failed ones.
+func (f *failures) report(w io.Writer, format output.Format, value any, table output.Rows) error {
+	if len(table.Lines) > 0 || f.failed.isEmpty() {
+		if err := output.Print(w, format, value, table); err != nil {
+			return err
+		}
+	}
+	return f.err()
+}
+
+// err returns an error that lists the failed items, or nil.
+func (f *failures) err() error {
+	if f.failed.isEmpty() {
+		return nil
+	}
+	return exit.Failed(f.fix, "%s", f.failed.text())
+}

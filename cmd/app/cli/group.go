@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+)
+
+// groupCommand manages consumer groups over the Kafka protocol.
+func groupCommand() *cobra.Command {
+	cmd := parentCommand("group", "List, describe, reset and delete consumer groups")
+	f := addFinder(cmd)
+	cmd.AddCommand(f.groupList(), f.groupDescribe(), f.groupReset(), f.groupDelete())
+	return cmd
+}
+
+// checkEmpty returns an error unless the group exists and has no members.
+func checkEmpty(ctx context.Context, admin *inspect.Admin, name string) error {
+	g, err := admin.DescribeGroup(ctx, name)
+	switch {
+	case err != nil || g.Err != nil:
+		return firstError(err, g.Err)
+	case g.State != lag.StateEmpty:
+		return kerr.NonEmptyGroup
+	}
+	return nil
+}

@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+)
+
+func (f *finder) groupList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List consumer groups with their total lag in records", Args: noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, cancel := f.withTimeout(cmd)
+			defer cancel()
+			groups, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) { return c.GroupMonitor(nil).List(ctx) })
+			if err != nil {
+				return err
+			}
+			list := lag.Summaries(groups, "")
+			table := output.Rows{
+				Head: []string{"group", "type", "state", "members", "lag", "protocol type", "coordinator", "topics"},
+				Wide: []string{"protocol type", "coordinator"},
+			}
+			for _, s := range list {
+				table.Add(s.Group, s.Type, s.State, offsetText(s.Members), offsetText(s.Lag), s.ProtocolType, s.Coordinator, strings.Join(s.Topics, " "))
+				noteOmitted(&table, s.Lag, s.Omitted)
+			}
+			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+		},
+	}
+}
+
+// noteOmitted completes the lag of the last row.
+func noteOmitted(table *output.Rows, known *int64, rest lag.Omitted) {
+	if rest != (lag.Omitted{}) {
+		table.Note("the lag is " + lag.Group{Lag: known, Omitted: rest}.LagText())
+	}
+}

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+func (f *finder) reassignList() *cobra.Command {
+	wait := false
+	cmd := &cobra.Command{
+		Use: "list", Short: "List running reassignments, how much they have copied and what they are waiting for", Args: noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if wait && f.asOf != "" {
+				return exit.Usage("pass only one of them", "--wait and --as-of cannot be combined")
+			}
+			ctx, cancel := f.withTimeout(cmd)
+			defer cancel()
+			moves, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Move], error) { return c.Moves(ctx, f.asOf) })
+			if err != nil {
+				return err
+			}
+			if err := output.Print(cmd.OutOrStdout(), f.format, moves, movesTable(moves)); err != nil || !wait || len(moves) == 0 {
+				return err
+			}
+			return f.awaitMoves(cmd, targetsOf(moves))
+		},
+	}
+	cmd.Flags().BoolVar(&wait, "wait", false, waitForMovesHelp)
+	return f.asOfFlag(cmd)
+}
+
+func movesTable(moves []inspect.Move) output.Rows {
+	table := output.Rows{
+		Head: []string{"topic", "partition", "leader", "replicas", "isr", "adding", "removing", "copied", "of", "time left", "reason", "waits for"},
+		Wide: []string{"leader", "replicas", "isr"}, Below: []string{"reason", "waits for"},
+	}
+	for _, m := range moves {
+		copied, total := m.Progress()
+		left := ""
+		if m.SecondsLeft != nil {
+			left = human.Duration(time.Duration(*m.SecondsLeft) * time.Second)
+		}
+		table.Add(m.Topic, m.Partition, m.Leader, ids(m.Replicas), ids(m.ISR), ids(m.Adding), ids(m.Removing), copied, total, left, m.Reason, strings.Join(m.Waits, "; "))
+	}
+	return table
+}

@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// resetBatch is the number of ACLs that one request removes. The controller compares each filter with every ACL.
+const resetBatch = 100
+
+func securityCommand() *cobra.Command {
+	cmd := parentCommand("security", "Review who has access to the cluster")
+	cmd.AddCommand(addFinder(cmd).securityReview())
+	return cmd
+}
+
+func (f *finder) securityReview() *cobra.Command {
+	var before moment
+	var reset, yes bool
+	cmd := &cobra.Command{
+		Use: "review", Short: "List ACLs, passwords and tokens with their origin, or remove the old ones", Args: noArgs,
+		Long: `List every ACL, SCRAM credential and delegation token with the time, principal and address of the
+request that created it.
+
+Run it when you secure a cluster that was open. Until then, anyone could create ACLs, credentials
+and tokens, and these now grant access. The principals shown for that time were not authenticated.
+
+Also run it after a restore, which brings back entries that were removed after the snapshot.
+
+It also lists the denied certificates, and warns of removed nodes whose certificates still work.`,
+		Example: "  skiff security review\n  skiff security review --before 2026-01-31T15:04:05Z --reset",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if reset && before == "" {
+				return exit.Usage("pass the time at which the cluster was secured, or 0s to remove everything", "--reset needs --before")
+			}
+			found, err := f.findGrants(cmd, before)
+			if err != nil {
+				return err
+			}
+			if !reset {
+				return firstError(f.printGrants(cmd, found), f.warnOfRemovedNodes(cmd, found.image))
+			}
+			if !yes {
+				if err := confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?", len(found.ACLs), len(found.Credentials), len(found.Tokens))); err != nil {
+					return err
+				}
+			}
+			return advice.WithFix(f.mutate(cmd, false, mutation{verb: "reset", send: found.remove}), "repeat the command to remove the rest")
+		},
+	}
+	cmd.Flags().Var(&before, "before", "select only what already existed at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
+	cmd.Flags().BoolVar(&reset, "reset", false, "remove what --before selects, including deny ACLs")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
+	return cmd
+}
+
+// grants is what review has selected.
+type grants struct {
+	inspect.Grants
+	// image is the current metadata. Its denied certificates are listed, but never reset.
+	image *fsm.Image
+}
+
+// findGrants returns the current grants that existed at an earlier moment, or all if the moment is empty.
+func (f *finder) findGrants(cmd *cobra.Command, before moment) (grants, error) {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	now, err := f.imageAt(ctx, "")
+	then := now
+	if err == nil && before != "" {
+		then, err = f.imageAt(ctx, string(before))
+	}
+	if err != nil {
+		return grants{}, err
+	}
+	return grants{inspect.GrantsOf(now, then), now}, nil
+}
+
+func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	origins, err := readCluster(f, func(c *inspect.Cluster) (r inspect.Result[inspect.Origins], err error) {
+		r.Value, err = c.ReadOrigins(ctx, inspect.Origins{})
+		return r, err
+	})
+	if err != nil {
+		cmd.PrintErrln("warning: the origins are unknown:", err)
+	}
+	list := g.Review(origins)
+	table := output.Rows{Head: []string{"kind", "item", "created"}, Below: []string{"created"}}
+	for _, r := range list {
+		origin := r.Created
+		if r.Offset > 0 {
+			origin = fmt.Sprintf("%s by %s from %s", r.Created, cmp.Or(r.Principal, "-"), cmp.Or(r.ClientAddress, "-"))
+		}
+		table.Add(r.Kind, r.Item, origin)
+	}
+	return output.Print(cmd.OutOrStdout(), f.format, list, table)
+}
+
+// remove deletes the grants. ACLs go last, so that deny ACLs still apply while the old users can log in.
+func (g grants) remove(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+	var deletions []*controllerv1.AlterScramCredentialsRequest
+	for _, credential := range g.Credentials {
+		deletions = append(deletions, &controllerv1.AlterScramCredentialsRequest{Deletions: []*controllerv1.ScramDeletion{{Name: credential.User, Mechanism: int32(credential.Mechanism)}}})
+	}
+	out, err := alterScram(ctx, c, deletions, dryRun)
+	if err != nil {
+		return out, err
+	}
+	for _, t := range g.Tokens {
+		result := itemOutcome{Item: "token " + t.ID, Done: true}
+		req := &controllerv1.ExpireDelegationTokenRequest{Context: requestContext("ExpireDelegationToken"), TokenId: t.ID, ExpiryPeriodMs: -1, ValidateOnly: dryRun}
+		if _, err := c.ExpireDelegationToken(ctx, req); err != nil {
+			result.Done, result.Error = false, err.Error()
+		}
+		out.items = append(out.items, result)
+	}
+	for acls := range slices.Chunk(g.ACLs, resetBatch) {
+		var filters []*controllerv1.AclFilter
+		for _, a := range acls {
+			filters = append(filters, &controllerv1.AclFilter{
+				ResourceType: a.ResourceType, ResourceName: &a.ResourceName, PatternType: a.PatternType,
+				Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, Permission: a.Permission,
+			})
+		}
+		removed, err := removeACLs(ctx, c, filters, dryRun)
+		if err != nil {
+			return out, err
+		}
+		out.items = append(out.items, removed.items...)
+	}
+	return out, nil
+}
+
+// events returns a part of the history as a quorum node has sent it.
+func (f *finder) events(ctx context.Context, req *quorumv1.HistoryRequest) (inspect.Events, error) {
+	return readCluster(f, func(c *inspect.Cluster) (r inspect.Result[inspect.Events], err error) {
+		r.Value, err = c.Events(ctx, req)
+		return r, err
+	})
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/datadriven"
+	"golang.org/x/sys/unix"
+
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// golden reads one of package fsm's golden snapshots.
+func golden(t *testing.T, name string) []byte {
+	t.Helper()
+	data, err := os.ReadFile(filepath.Join("..", "..", "..", "fsm", "testdata", "golden", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+func write(t *testing.T, path string, data []byte) {
+	t.Helper()
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestSnapshotCommandOutput compares the output of the commands with testdata/snapshot.txt.
+func TestSnapshotCommandOutput(t *testing.T) {
+	full := golden(t, "9-full.snapshot")
+	newer := bytes.Clone(full)
+	newer[11]++ // the stream's version
+	files := map[string][]byte{
+		"full": full, "reborn": golden(t, "9-reborn.snapshot"), "init": golden(t, "9-init.snapshot"), "text": []byte("a text and no snapshot"),
+		"cut": full[:700], "newer": newer, "earlier": golden(t, "../development-build.snapshot"),
+	}
+	script, err := filepath.Abs(filepath.Join("testdata", "snapshot.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(t.TempDir())
+	for name, data := range files {
+		write(t, name, data)
+	}
+	datadriven.RunTest(t, script, func(t *testing.T, d *datadriven.TestData) string {
+		code, stdout, stderr := skiff(t, strings.Fields(d.Input)...)
+		return fmt.Sprintf("%s%sexit %d\n", stdout, stderr, code)
+	})
+}
+
+// --overwrite must not replace a pipe, a device, a directory or a symbolic link.
+func TestSaveReplacesFilesOnly(t *testing.T) {
+	full := golden(t, "9-full.snapshot")
+	t.Chdir(t.TempDir())
+	if err := errors.Join(unix.Mkfifo("pipe", 0o600), os.Mkdir("sub", 0o700), os.Symlink("pipe", "to-pipe"), os.Symlink("file", "to-file"), os.Symlink("pipe", "new.tmp")); err != nil {
+		t.Fatal(err)
+	}
+	write(t, "file", []byte("old"))
+	for _, name := range []string{"pipe", "sub", "to-pipe", "new", os.DevNull} {
+		if code, _, stderr := skiff(t, "snapshot", "save", name, "--overwrite", "--controllers", "127.0.0.1:1"); code != exit.CodeUsage {
+			t.Errorf("%s: exit %d: %s", name, code, stderr)
+		}
+	}
+	if info, err := os.Lstat("pipe"); err != nil || info.Mode().IsRegular() {
+		t.Errorf("the pipe is %v, %v", info, err)
+	}
+	sink, err := createSnapshot("to-file", io.Discard, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := sink.Write(full); err != nil {
+		t.Fatal(err)
+	}
+	if err := sink.commit(); err != nil {
+		t.Fatal(err)
+	}
+	now, err := os.ReadFile("file")
+	if link, notLink := os.Readlink("to-file"); err != nil || notLink != nil || link != "file" || !bytes.Equal(now, full) {
+		t.Errorf("the link leads to %q, %v; the file has %d bytes, %v", link, notLink, len(now), err)
+	}
+}
+
+// TestVerifyFindsEveryDamage corrupts each byte of a snapshot in two ways, and truncates it at every length.
+func TestVerifyFindsEveryDamage(t *testing.T) {
+	sound := golden(t, "9-full.snapshot")
+	t.Chdir(t.TempDir())
+	const together = 200 // files for one run of the command
+	var files []string
+	cases := 0
+	check := func() {
+		code, stdout, stderr := skiff(t, append([]string{"snapshot", "verify"}, files...)...)
+		if code != exit.CodeFailed || strings.Count(stdout, "at byte ") != len(files) || !strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are invalid", len(files))) {
+			t.Errorf("exit %d\n%s%s", code, stdout, stderr)
+		}
+		cases, files = cases+len(files), nil
+	}
+	try := func(what string, data []byte) {
+		write(t, what, data)
+		if files = append(files, what); len(files) == together {
+			check()
+		}
+	}
+	for i := range sound {
+		for _, mask := range []byte{0x01, 0xff} {
+			damaged := bytes.Clone(sound)
+			damaged[i] ^= mask
+			try(fmt.Sprintf("byte-%d-xor-%#x", i, mask), damaged)
+		}
+		try(fmt.Sprintf("cut-to-%d-bytes", i), sound[:i])
+	}
+	try("a-byte-more", append(bytes.Clone(sound), 0))
+	check()
+	t.Logf("verify exits with 1 in all of %d cases of a file of %d bytes", cases, len(sound))
+}
+
+// A failed save leaves no new file, and does not change an existing one.
+func TestFailedSaveLeavesNoFile(t *testing.T) {
+	sound := golden(t, "9-full.snapshot")
+	dir := t.TempDir()
+	path := filepath.Join(dir, "x.snapshot")
+	save := func(data []byte) error {
+		sink, err := createSnapshot(path, nil, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err = sink.Write(data); err == nil {
+			err = sink.commit()
+		}
+		if err := sink.abandon(); err != nil {
+			t.Fatal(err)
+		}
+		return err
+	}
+	for cut := 0; cut < len(sound); cut += 13 {
+		if save(sound[:cut]) == nil {
+			t.Errorf("cut to %d bytes: no error", cut)
+		}
+	}
+	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 0 {
+		t.Fatalf("left %v, %v", entries, err)
+	}
+	for range 2 { // create the file, then replace it
+		if err := save(sound); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if save(sound[:100]) == nil {
+		t.Error("a cut stream replaced a file")
+	}
+	if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, sound) {
+		t.Errorf("the old file is not what it was: %v", err)
+	}
+	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
+		t.Errorf("left %v, %v", entries, err)
+	}
+	if _, err := createSnapshot(path, nil, false); err == nil {
+		t.Error("a file was replaced without overwrite")
+	}
+}

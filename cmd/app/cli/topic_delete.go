@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+func (f *finder) topicDelete() *cobra.Command {
+	var yes, dryRun bool
+	cmd := &cobra.Command{
+		Use: "delete NAME...", Short: "Delete topics and all their records", Args: atLeastOneArg,
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if dryRun {
+				return f.dryRunDelete(cmd, names)
+			}
+			if err := f.checkProfile(); err != nil { // the profile must appear before the question
+				return err
+			}
+			if !yes {
+				if err := confirm(cmd, fmt.Sprintf("delete %s with all records?", strings.Join(names, ", "))); err != nil {
+					return err
+				}
+			}
+			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+				results, err := admin.DeleteTopics(ctx, names...)
+				if err != nil {
+					return err
+				}
+				deleted := []string{}
+				var failed failures
+				table := output.Rows{Head: []string{"deleted"}}
+				for _, a := range results.Sorted() {
+					if a.Err != nil {
+						failed.add(a.Topic, a.Err, a.ErrMessage)
+						continue
+					}
+					deleted = append(deleted, a.Topic)
+					table.Add(a.Topic)
+				}
+				return failed.report(cmd.OutOrStdout(), f.format, deleted, table)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+// confirm prompts for confirmation. If stdin is not a terminal, it succeeds without a prompt.
+func confirm(cmd *cobra.Command, question string) error {
+	if _, err := unix.IoctlGetWinsize(int(os.Stdin.Fd()), unix.TIOCGWINSZ); err != nil {
+		return nil
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question)
+	resp, err := bufio.NewReader(io.LimitReader(os.Stdin, 1024)).ReadString('\n')
+	if err != nil || !strings.HasPrefix(strings.ToLower(strings.TrimSpace(resp)), "y") {
+		return exit.Failed("answer y, or use --yes", "not confirmed")
+	}
+	return nil
+}
+
+// dryRunDelete sends the dry run directly to the controller, because Kafka's DeleteTopics has no validate-only mode.
+func (f *finder) dryRunDelete(cmd *cobra.Command, names []string) error {
+	return f.mutate(cmd, true, mutation{verb: "delete topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		req := &controllerv1.DeleteTopicsRequest{Context: requestContext("DeleteTopics"), ValidateOnly: dryRun}
+		for _, name := range names {
+			req.Topics = append(req.Topics, &controllerv1.DeletableTopic{Name: name})
+		}
+		resp, err := c.DeleteTopics(ctx, req)
+		var out outcome
+		for _, t := range resp.GetTopics() {
+			out.items = append(out.items, item(fmt.Sprintf("topic %s", t.GetName()), t.GetError()))
+		}
+		out.dryRun = resp.GetRehearsal()
+		return out, err
+	}})
+}

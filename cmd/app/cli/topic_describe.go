@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+)
+
+func (f *finder) topicDescribe() *cobra.Command {
+	return &cobra.Command{
+		Use: "describe NAME...", Short: "Describe topics and their partitions", Args: atLeastOneArg,
+		Long: `Describe topics and their partitions. START is the log start offset, END the high watermark, and SIZE
+the size of the largest replica. -o wide adds the lag of each replica, in offsets.
+
+The command needs Describe on the topic. Sizes need Describe on the cluster, and configs need
+DescribeConfigs on the topic; without these rights it leaves them out. --as-of shows no offsets or sizes.`,
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if f.asOf != "" {
+				return f.describeAsOf(cmd, names)
+			}
+			ctx, cancel := f.withTimeout(cmd)
+			defer cancel()
+			list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Topic], error) { return c.DescribeTopics(ctx, names) })
+			if err != nil {
+				return err
+			}
+			var failed failures
+			list = slices.DeleteFunc(list, func(t inspect.Topic) bool {
+				if t.Err != nil {
+					failed.add(t.Name, t.Err, "")
+				}
+				return t.Err != nil
+			})
+			return failed.report(cmd.OutOrStdout(), f.format, list, partitionTable(list))
+		},
+	}
+}
+
+// describeAsOf describes topics at the time of --as-of.
+func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
+	img, err := f.publicImage(cmd)
+	if err != nil {
+		return err
+	}
+	var list []inspect.Topic
+	var failed failures
+	for _, name := range names {
+		if t, ok := img.TopicByName(name); ok {
+			list = append(list, inspect.TopicOf(img, t))
+			continue
+		}
+		missing := missingAsOf(img, name)
+		failed.fix = missing.Fix
+		failed.add(name, errors.New(missing.Cause), "")
+	}
+	return failed.report(cmd.OutOrStdout(), f.format, list, partitionTable(list))
+}
+
+func partitionTable(list []inspect.Topic) output.Rows {
+	table := output.Rows{
+		Head: []string{"partition", "leader", "leader epoch", "replicas", "isr", "offline", "replica lag", "start", "end", "size"},
+		Wide: []string{"leader epoch", "offline", "replica lag"}, Spill: []string{"start"},
+	}
+	for _, t := range list {
+		for _, p := range t.Partitions {
+			lags := make([]string, len(p.Logs))
+			for i, log := range p.Logs {
+				lags[i] = cmp.Or(orEmpty(log.Lag), "-")
+			}
+			table.Add(fmt.Sprintf("%s-%d", t.Name, p.Partition), p.Leader, p.LeaderEpoch, ids(p.Replicas), ids(p.ISR), ids(p.Offline),
+				strings.Join(lags, ","), orEmpty(p.StartOffset), orEmpty(p.EndOffset), knownSize(p.SizeBytes))
+		}
+		if len(t.Configs) > 0 {
+			table.Note("configs: " + configsText(t))
+		}
+	}
+	return withoutEmpty(table, "start", "end", "size")
+}
+
+// configsText lists the topic's own configs, and marks those that do not do what they say.
+func configsText(t inspect.Topic) string {
+	var configs []string
+	for _, key := range slices.Sorted(maps.Keys(t.Configs)) {
+		config := key + "=" + t.Configs[key]
+		n, _ := strconv.Atoi(strings.TrimSpace(t.Configs[key])) // 0 for other types
+		if k, ok := topicconfig.Lookup(key); ok && k.NoEffect != "" {
+			config += " (no effect)"
+		} else if key == topicconfig.MinInSyncReplicas && len(t.Partitions) > 0 && len(t.Partitions[0].Replicas) < n {
+			config += " (capped at the replication factor)"
+		}
+		configs = append(configs, config)
+	}
+	return strings.Join(configs, " ")
+}

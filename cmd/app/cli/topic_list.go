@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+)
+
+func (f *finder) topicList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List topics", Args: noArgs,
+		Long: `List the topics that you may describe. RF is the replication factor. SIZE is the size of one copy;
+-o wide adds the size of all replicas. Sizes need Describe on the cluster; without that right the
+command leaves them out.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			list, err := f.listTopics(cmd)
+			if err != nil {
+				return err
+			}
+			table := output.Rows{
+				Head: []string{"name", "id", "partitions", "rf", "under-replicated", "leaderless", "size", "on disk"},
+				Wide: []string{"id", "on disk"},
+			}
+			for _, s := range list {
+				table.Add(s.Name, s.ID, s.Partitions, s.Replicas, s.UnderReplicated, s.Leaderless, knownSize(s.SizeBytes), knownSize(s.DiskBytes))
+			}
+			return output.Print(cmd.OutOrStdout(), f.format, list, withoutEmpty(table, "size"))
+		},
+	}
+}
+
+func (f *finder) listTopics(cmd *cobra.Command) ([]inspect.ListedTopic, error) {
+	if f.asOf == "" {
+		ctx, cancel := f.withTimeout(cmd)
+		defer cancel()
+		return readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTopic], error) { return c.Topics(ctx) })
+	}
+	img, err := f.publicImage(cmd)
+	if err != nil {
+		return nil, err
+	}
+	list := []inspect.ListedTopic{}
+	for t := range img.Topics() {
+		list = append(list, inspect.TopicOf(img, t).Listed())
+	}
+	return list, nil
+}

@@ -1,0 +1,147 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/records"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// trimmed is one partition in the output of trim. Before and After are its start offsets.
+type trimmed struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Before    int64  `json:"before"`
+	After     int64  `json:"after"`
+}
+
+// trim is a request to delete the oldest records of a topic.
+type trim struct {
+	topic, before string
+	partitions    []int32
+	yes, dryRun   bool
+	// id is set by planTrim.
+	id [16]byte
+}
+
+func (f *finder) topicTrim() *cobra.Command {
+	var t trim
+	cmd := &cobra.Command{
+		Use: "trim NAME --before OFFSET|TIME", Short: "Delete the oldest records of a topic", Args: oneArg,
+		Long: `Delete the records before an offset or a time. This cannot be undone.
+
+--before takes an offset (1200), a time (2026-01-31T15:04:05Z), a duration (24h means 24 hours ago),
+a distance from the end (-1000 keeps the last 1000 offsets), or end. An offset needs --partition
+if the topic has several partitions.
+
+The command warns about groups that have not read the records yet. It sees only the groups that you
+may describe.`,
+		Example: "  skiff topic trim orders --before 24h --dry-run\n  skiff topic trim orders --partition 3 --before 1200",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			t.topic = args[0]
+			spans, err := f.planTrim(cmd, &t)
+			if err != nil {
+				return err
+			}
+			var offsets int64
+			for _, s := range spans {
+				offsets += s.To - s.From
+			}
+			if offsets > 0 && !t.yes && !t.dryRun {
+				if err := confirm(cmd, fmt.Sprintf("delete the records at %d offsets of %s?", offsets, t.topic)); err != nil {
+					return err
+				}
+			}
+			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error { return f.trim(ctx, cmd, admin, t, spans) })
+		},
+	}
+	cmd.Flags().StringVar(&t.before, "before", "", "delete the records before `POSITION`: an offset, a time, a duration, -N or end")
+	cmd.Flags().Int32SliceVarP(&t.partitions, "partition", "p", nil, "trim only the partitions `N,...`")
+	cmd.Flags().BoolVar(&t.yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
+	return dryRunFlag(cmd, &t.dryRun)
+}
+
+// planTrim returns the offsets to delete, and prints the warnings. Records that arrive during the prompt are kept.
+func (f *finder) planTrim(cmd *cobra.Command, t *trim) (spans []records.Span, _ error) {
+	if t.before == "" {
+		return nil, exit.Usage("pass --before with an offset or a time", "missing --before")
+	}
+	now := time.Now()
+	at, err := records.ParsePosition(t.before, now)
+	if err != nil {
+		return nil, err
+	}
+	if at.Kind == records.AtTime && at.Value > now.UnixMilli() {
+		return nil, exit.Usage("pass --before end to delete all records", "--before %s is in the future: the current time is %s", t.before, human.Time(now))
+	}
+	err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+		topic, err := records.Open(ctx, admin, t.topic)
+		if err != nil {
+			return err
+		}
+		t.id = topic.ID
+		if at.Kind == records.AtOffset && len(t.partitions) == 0 && topic.Partitions() > 1 {
+			return exit.Usage("pass --partition, or a time", "topic %s has %d partitions, and each has its own offsets", t.topic, topic.Partitions())
+		}
+		if spans, err = topic.PlanTrim(ctx, t.partitions, at); err != nil || len(spans) == 0 {
+			return err
+		}
+		for _, warning := range topic.Unread(ctx, spans) {
+			fmt.Fprintln(f.stderr, "warning:", warning)
+		}
+		return nil
+	})
+	return spans, err
+}
+
+func (f *finder) trim(ctx context.Context, cmd *cobra.Command, admin *inspect.Admin, t trim, spans []records.Span) (err error) {
+	var deleted kadm.DeleteRecordsResponses
+	if len(spans) == 0 {
+		fmt.Fprintf(f.stderr, "topic %s has no records before %s\n", t.topic, t.before)
+	} else if t.dryRun {
+		fmt.Fprintln(f.stderr, "nothing was changed")
+	} else {
+		if err := t.checkSameTopic(ctx, admin); err != nil {
+			return err
+		}
+		offsets := kadm.Offsets{}
+		for _, s := range spans {
+			offsets.AddOffset(t.topic, s.Partition, s.To, -1)
+		}
+		deleted, err = admin.DeleteRecords(ctx, offsets)
+	}
+	done := []trimmed{}
+	var failed failures
+	table := output.Rows{Head: []string{"topic", "partition", "start before", "start after", "deleted offsets"}}
+	for _, s := range spans {
+		result, responded := deleted.Lookup(t.topic, s.Partition)
+		if !t.dryRun && !responded {
+			result.Err = firstError(err, kerr.UnknownTopicOrPartition)
+		}
+		if result.Err != nil {
+			failed.add(partitionText(t.topic, s.Partition), result.Err, "")
+			continue
+		}
+		done = append(done, trimmed{t.topic, s.Partition, s.From, s.To})
+		table.Add(t.topic, s.Partition, s.From, s.To, s.To-s.From)
+	}
+	return failed.report(cmd.OutOrStdout(), f.format, done, table)
+}
+
+// checkSameTopic is needed because DeleteRecords has only the name, and the prompt can stay open for hours.
+func (t trim) checkSameTopic(ctx context.Context, admin *inspect.Admin) error {
+	topic, err := records.Open(ctx, admin, t.topic)
+	if err == nil && topic.ID != t.id {
+		return exit.Failed("nothing was changed; run the command again", "topic %s was deleted and created again meanwhile", t.topic)
+	}
+	return err
+}

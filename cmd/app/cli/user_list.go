@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/controller"
+)
+
+// listedScram is one credential in the output of list.
+type listedScram struct {
+	User       string `json:"user"`
+	Mechanism  string `json:"mechanism"`
+	Iterations int32  `json:"iterations"`
+}
+
+var listScram = query[*controllerv1.ListScramCredentialsRequest, *controllerv1.ListScramCredentialsResponse]{
+	"list SCRAM credentials", (*client.Client).ListScramCredentials, controller.ListScramCredentials,
+}
+
+func (f *finder) userList() *cobra.Command {
+	return f.asOfFlag(&cobra.Command{
+		Use: "list [USER...]", Aliases: []string{"describe"}, Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			resp, err := listScram.runAnywhere(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: requestContext("ListScramCredentials"), Names: args}, viaBroker.ListScramCredentials)
+			if err != nil {
+				return err
+			}
+			list := []listedScram{}
+			table := output.Rows{Head: []string{"user", "mechanism", "iterations"}}
+			for _, s := range resp.GetCredentials() {
+				l := listedScram{User: s.GetName(), Mechanism: fsm.ScramMechanism(s.GetMechanism()).String(), Iterations: s.GetIterations()}
+				list = append(list, l)
+				table.Add(l.User, l.Mechanism, l.Iterations)
+			}
+			if err := output.Print(cmd.OutOrStdout(), f.format, list, table); err != nil {
+				return err
+			}
+			for _, name := range args {
+				if !slices.ContainsFunc(list, func(l listedScram) bool { return l.User == name }) {
+					return exit.Failed("`skiff user list` shows all users", "user %q has no credential", name)
+				}
+			}
+			return nil
+		},
+	})
+}

@@ -1,0 +1,164 @@
+package login
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/loglimit"
+)
+
+// Config configures a [Gate].
+type Config struct {
+	// Cluster has the console's own credentials.
+	Cluster *inspect.Cluster
+	// Users may log in. Without any, the gate admits every client on loopback, and no other.
+	Users Users
+	// Hosts are the names under which the console may be opened, besides localhost and IP addresses. They need Users.
+	Hosts []string
+	// Logger receives a line for each login. It may be nil.
+	Logger hclog.Logger
+}
+
+// Site is what a [Gate] protects.
+type Site struct {
+	// Page serves an admitted request. The request's context ends with the session.
+	Page func(http.ResponseWriter, *http.Request, User)
+	// Asset serves /assets/ and /favicon.ico to every client, so it must not show anything about the cluster.
+	Asset http.Handler
+	// Form shows the login form.
+	Form func(http.ResponseWriter, *http.Request, Form)
+}
+
+// User is the user of an admitted request.
+type User struct {
+	// Name is empty if the console has no login.
+	Name string
+	// Cluster has the user's credentials. It is never nil.
+	Cluster *inspect.Cluster
+}
+
+// Gate is the http.Handler in front of a [Site].
+type Gate struct {
+	cfg      Config
+	site     Site
+	limited  loglimit.Logger // for events that any client can cause
+	attempts *attempts
+	sessions *sessions
+	// checking holds a value for each password that is being checked.
+	checking chan struct{}
+}
+
+// checksMax bounds the CPU time and the connections to brokers that clients can use before they have logged in.
+const checksMax = 4
+
+// Check returns an [*exit.Error] if the users or the host names are invalid.
+func (cfg Config) Check() error {
+	if len(cfg.Hosts) > 0 && !cfg.Users.Any() {
+		return exit.Usage(NeedsLogin, "--allowed-host opens the console to a proxy or to DNS rebinding, so it needs a login")
+	}
+	for _, host := range cfg.Hosts {
+		if host == "" || strings.ContainsAny(host, ":/* ") {
+			return exit.Usage("write a name such as console.example.com", "--allowed-host %q is not a host name without scheme, port and wildcard", host)
+		}
+	}
+	return cfg.Users.Check()
+}
+
+// New returns a Gate, which the caller closes. The error is that of [Config.Check].
+func New(cfg Config, site Site) (*Gate, error) {
+	if err := cfg.Check(); err != nil {
+		return nil, err
+	}
+	cfg.Logger = cmp.Or(cfg.Logger, hclog.NewNullLogger())
+	return &Gate{
+		cfg: cfg, site: site, limited: loglimit.New(cfg.Logger, loglimit.DefaultInterval),
+		attempts: newAttempts(), sessions: newSessions(cfg.Logger), checking: make(chan struct{}, checksMax),
+	}, nil
+}
+
+// Close ends all sessions, and waits until their connections are closed.
+func (g *Gate) Close() { g.sessions.close() }
+
+// ServeHTTP implements http.Handler.
+func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
+	path, reads := r.URL.Path, r.Method == http.MethodGet || r.Method == http.MethodHead
+	if reads && path == "/healthz" { // orchestrators have no credentials, and use any host name
+		fmt.Fprintln(w, "ok")
+		return
+	}
+	if err := cmp.Or(g.checkHost(r), checkOrigin(r)); err != nil {
+		g.limited.Warn("request refused", "address", r.RemoteAddr, "error", err)
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	hasLogin := g.cfg.Users.Any()
+	switch posts := hasLogin && r.Method == http.MethodPost; {
+	case posts && path == "/login":
+		g.handleLogin(w, r)
+	case posts && path == "/logout":
+		g.handleLogout(w, r)
+	case !reads:
+		w.Header().Set("Allow", "GET, HEAD")
+		http.Error(w, "the console is read-only; its pages show the command for each change", http.StatusMethodNotAllowed)
+	case strings.HasPrefix(path, "/assets/") || path == "/favicon.ico":
+		g.site.Asset.ServeHTTP(w, r)
+	case path == "/login" && (!hasLogin || g.sessionOf(r) != nil):
+		redirect(w, localPath(r.URL.Query().Get("next")))
+	case path == "/login":
+		g.showForm(w, r, Form{Status: http.StatusOK, Next: r.URL.Query().Get("next")})
+	case hasLogin:
+		g.handlePage(w, r)
+	default:
+		g.site.Page(w, r, User{Cluster: g.cfg.Cluster})
+	}
+}
+
+// handlePage serves a request that needs a session.
+func (g *Gate) handlePage(w http.ResponseWriter, r *http.Request) {
+	s := g.sessionOf(r)
+	if name, password, basic := r.BasicAuth(); s == nil && basic {
+		var refused *refusal
+		if s, refused = g.logIn(r, attempt{name: name, password: password, basic: true}); refused != nil {
+			refused.setHeaders(w)
+			challenge(w, r, refused.status, refused.text)
+			return
+		}
+	}
+	switch {
+	case s != nil:
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		defer s.onEnd(cancel)()
+		g.site.Page(w, r.WithContext(ctx), s.User)
+	case strings.Contains(r.Header.Get("Accept"), "text/html") && r.Header.Get("HX-Request") == "":
+		redirect(w, "/login?next="+url.QueryEscape(r.URL.RequestURI()))
+	default:
+		challenge(w, r, http.StatusUnauthorized, "log in at /login, or use HTTP basic authentication, as in `curl -u NAME`")
+	}
+}
+
+// challenge refuses a request that is not for a whole page.
+func challenge(w http.ResponseWriter, r *http.Request, status int, text string) {
+	// The requests of an open page have a Referer. For them the browser would show its own password dialog, and then keep
+	// the password after a logout.
+	if status == http.StatusUnauthorized && r.Referer() == "" {
+		w.Header().Set("WWW-Authenticate", `Basic realm="Skiff", charset="UTF-8"`)
+	}
+	http.Error(w, text, status)
+}
+
+// redirect does not use http.Redirect, which cleans the path after [localPath] has checked it.
+func redirect(w http.ResponseWriter, path string) {
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("Location", path)
+	w.WriteHeader(http.StatusSeeOther)
+}

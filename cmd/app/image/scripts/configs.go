@@ -1,0 +1,199 @@
+package scripts
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// configResources are the entity types that have configs. Users, clients and IP addresses have quotas instead.
+var configResources = map[string]kmsg.ConfigResourceType{
+	"topic": kmsg.ConfigResourceTypeTopic, "broker": kmsg.ConfigResourceTypeBroker, "group": kmsg.ConfigResourceTypeGroupConfig,
+}
+
+// addedConfig matches the first item of --add-config. Square brackets protect the commas in a value.
+var addedConfig = regexp.MustCompile(`^\s*([^=,\s]+)\s*=\s*(?:\[([^\]]*)\]\s*|([^,]*))(?:,|$)`)
+
+// configsCall is a run of kafka-configs.
+type configsCall struct {
+	*call
+	// types are in the singular. names has the name for each type, or "" for its default. It is shorter to select all.
+	types, names []string
+	set          map[string]string
+	unset        []string
+	all          bool
+}
+
+func (c *call) configs(ctx context.Context) error {
+	k, to, parse := &configsCall{call: c, set: map[string]string{}}, c.connectionFlags(), c.actions("alter", "describe")
+	k.addFlags()
+	action, err := parse()
+	if err != nil {
+		return err
+	}
+	valid := len(k.types) == 1 && (configResources[k.types[0]] != 0 || quotaTypes[k.types[0]].name != "") ||
+		slices.Equal(slices.Sorted(slices.Values(k.types)), []string{"client", "user"})
+	switch {
+	case !valid || len(k.names) > len(k.types):
+		return c.unsupported("the entity types are %q, want topics, brokers, groups, users, clients or ips, each with one name", k.types)
+	case action == "alter" && (len(k.names) < len(k.types) || len(k.set)+len(k.unset) == 0):
+		return c.unsupported("--alter needs --entity-name or --entity-default, and --add-config or --delete-config")
+	}
+	return c.withAdmin(ctx, to, func(ctx context.Context, admin *inspect.Admin) error {
+		describe, alter := k.describeQuotas, k.alterQuotas
+		if configResources[k.types[0]] != 0 {
+			describe, alter = k.describeConfigs, k.alterConfigs
+		}
+		if action == "describe" {
+			return describe(ctx, admin)
+		}
+		if err := alter(ctx, admin); err != nil {
+			return err
+		}
+		if kind, name := k.types[len(k.types)-1], k.names[len(k.names)-1]; name == "" {
+			c.printf("Completed updating default config for %ss in the cluster.\n", kind)
+		} else {
+			c.printf("Completed updating config for %s %s.\n", kind, name)
+		}
+		return settle(ctx, admin)
+	})
+}
+
+func (k *configsCall) addFlags() {
+	add := func(list *[]string, value string) error {
+		*list = append(*list, value)
+		return nil
+	}
+	named := func(name string) error {
+		if name == "" { // an unset shell variable must not change the default for all
+			return k.unsupported("the name is empty")
+		}
+		return add(&k.names, name)
+	}
+	k.flags.Func("entity-type", "topics, brokers, groups, users, clients or ips", func(s string) error { return add(&k.types, strings.TrimSuffix(s, "s")) })
+	k.flags.Func("entity-name", "`NAME` of the entity", named)
+	k.flags.BoolFunc("entity-default", "select the default for the type", func(string) error { return add(&k.names, "") })
+	for _, kind := range []string{"topic", "broker", "group", "user", "client", "ip"} {
+		k.flags.Func(kind, "`NAME` of the "+kind, func(s string) error { return cmp.Or(add(&k.types, kind), named(s)) })
+		if kind != "topic" && kind != "group" {
+			k.flags.BoolFunc(kind+"-defaults", "select the default for each "+kind, func(string) error { return cmp.Or(add(&k.types, kind), add(&k.names, "")) })
+		}
+	}
+	k.flags.Func("add-config", "`KEY=VALUE,...` to set; write a list as KEY=[a,b]", func(s string) error { return splitConfigs(k.set, s) })
+	k.flags.Func("add-config-file", "`FILE` with the keys to set", func(path string) (err error) {
+		k.set, err = config.ReadProperties(path)
+		return err
+	})
+	k.flags.StringSliceVar(&k.unset, "delete-config", nil, "`KEY,...` to remove")
+	k.flags.BoolVar(&k.all, "all", false, "also describe static values and defaults")
+}
+
+// splitConfigs parses a=1,b=[2,3] into a map.
+func splitConfigs(into map[string]string, list string) error {
+	for strings.TrimSpace(list) != "" {
+		match := addedConfig.FindStringSubmatch(list)
+		if match == nil {
+			return exit.Failed("write KEY=VALUE,KEY=[a,b]", "an item is not KEY=VALUE")
+		}
+		into[match[1]], list = strings.TrimSpace(match[2]+match[3]), list[len(match[0]):]
+	}
+	return nil
+}
+
+func (k *configsCall) alterConfigs(ctx context.Context, admin *inspect.Admin) error {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: configResources[k.types[0]], ResourceName: k.names[0]}
+	k.raiseSegmentBytes(k.set)
+	for _, key := range sortedKeys(k.set) {
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(k.set[key])})
+	}
+	for _, key := range k.unset {
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete})
+	}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = append(req.Resources, resource)
+	resp, err := req.RequestWith(ctx, admin.Kafka)
+	for i := 0; err == nil && i < len(resp.Resources); i++ {
+		err = refusal(kerr.ErrorForCode(resp.Resources[i].ErrorCode), text(resp.Resources[i].ErrorMessage))
+	}
+	return err
+}
+
+// selectedNames returns the named entity, or else all entities of the type.
+func (k *configsCall) selectedNames(ctx context.Context, admin *inspect.Admin) (names []string, err error) {
+	switch {
+	case len(k.names) > 0:
+		return k.names, nil
+	case k.types[0] == "group":
+		groups, err := admin.ListGroups(ctx)
+		return groups.Groups(), err
+	}
+	metadata, err := admin.Metadata(ctx)
+	if k.types[0] == "topic" {
+		return metadata.Topics.Names(), err
+	}
+	for _, id := range metadata.Brokers.NodeIDs() {
+		names = append(names, strconv.Itoa(int(id)))
+	}
+	return append(names, ""), err
+}
+
+func (k *configsCall) describeConfigs(ctx context.Context, admin *inspect.Admin) error {
+	names, err := k.selectedNames(ctx, admin)
+	for i := 0; err == nil && i < len(names); i++ {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		req.Resources, req.IncludeSynonyms = []kmsg.DescribeConfigsRequestResource{{ResourceType: configResources[k.types[0]], ResourceName: names[i]}}, true
+		var resp *kmsg.DescribeConfigsResponse
+		if resp, err = req.RequestWith(ctx, admin.Kafka); err == nil && len(resp.Resources) > 0 {
+			err = k.printConfigs(resp.Resources[0])
+		}
+	}
+	return err
+}
+
+func (k *configsCall) printConfigs(r kmsg.DescribeConfigsResponseResource) error {
+	kind, own := k.types[0], "DYNAMIC_"+strings.ToUpper(k.types[0])+"_CONFIG"
+	switch {
+	case r.ErrorCode == kerr.UnknownTopicOrPartition.Code && !k.all:
+		k.printf("The topic '%s' doesn't exist and doesn't have dynamic config.\n", r.ResourceName)
+		return nil
+	case r.ErrorCode != 0:
+		return refusal(kerr.ErrorForCode(r.ErrorCode), text(r.ErrorMessage))
+	case r.ResourceName == "":
+		own = "DYNAMIC_DEFAULT_BROKER_CONFIG"
+		k.printf("Default configs for brokers in the cluster are:\n")
+	case k.all:
+		k.printf("All configs for %s %s are:\n", kind, r.ResourceName)
+	default:
+		k.printf("Dynamic configs for %s %s are:\n", kind, r.ResourceName)
+	}
+	slices.SortFunc(r.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return cmp.Compare(a.Name, b.Name) })
+	for _, c := range r.Configs {
+		var synonyms []string
+		for _, s := range c.ConfigSynonyms {
+			synonyms = append(synonyms, fmt.Sprintf("%s:%s=%s", sourceName(s.Source), s.Name, *cmp.Or(s.Value, new("null"))))
+		}
+		if k.all || sourceName(c.Source) == own {
+			k.printf("  %s=%s sensitive=%t synonyms={%s}\n", c.Name, *cmp.Or(c.Value, new("null")), c.IsSensitive, strings.Join(synonyms, ", "))
+		}
+	}
+	return nil
+}
+
+// sourceName returns Kafka's name, which differs from franz-go's only for groups.
+func sourceName(source kmsg.ConfigSource) string {
+	if source == kmsg.ConfigSourceGroupConfig {
+		return "DYNAMIC_GROUP_CONFIG"
+	}
+	return source.String()
+}

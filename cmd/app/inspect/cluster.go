@@ -1,0 +1,262 @@
+// Package inspect reads the state of a cluster and diagnoses it. It changes nothing and prints nothing: the caller
+// formats the results. An error that has a next step is an [exit.Error].
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+const (
+	// hungAfter is added to a request's own timeout. After that, the client tries another broker.
+	hungAfter = 2 * time.Second
+	// nodePoll is the time between two status requests to a node.
+	nodePoll = 100 * time.Millisecond
+)
+
+// ErrOnlyBrokers is returned when a call needs the quorum, and there are no addresses of quorum nodes.
+var ErrOnlyBrokers = exit.Usage("pass --controllers too, or add it to the profile; with --bootstrap-server, the command ignores SKIFF_CONTROLLERS",
+	"this command needs the quorum's addresses, but only brokers were specified")
+
+// DoctorClientID marks a client that only observes. Brokers do not report its errors as refusals.
+const DoctorClientID = "skiff-doctor"
+
+// Config says how to reach a cluster.
+type Config struct {
+	// Controllers are addresses of quorum nodes. Without them, only the calls to brokers work.
+	Controllers []string
+	// Brokers are the bootstrap servers. Without them, the live brokers come from the quorum.
+	Brokers []string
+	// ClientAddresses are addresses of brokers that this machine is meant to reach, with any protocol.
+	ClientAddresses []string
+	// ClusterID is the cluster to read. If it is empty, the first call that reads the metadata sets it.
+	ClusterID   string
+	Credentials config.Client
+	// Timeout is how long the caller waits for a call. The context enforces it; a step that may hang gets a share of it.
+	Timeout time.Duration
+	// Version and ClientID are what brokers see. ClientID may be empty.
+	Version, ClientID string
+	// LocalFixes returns the advice for the nodes of `skiff up`. It may be nil.
+	LocalFixes func(context.Context) LocalFixes
+	// Dial replaces TCP in tests.
+	Dial tlsfiles.DialFunc
+	// Redirects maps advertised addresses of brokers to the addresses to connect to instead.
+	Redirects map[string]string
+}
+
+// Result is a value with warnings, for example that it may be stale. A call that fails can return warnings too.
+type Result[T any] struct {
+	Value    T
+	Warnings []string
+}
+
+// Cluster holds the clients of one cluster, and no results. It is safe for concurrent use, and reconnects by itself.
+type Cluster struct {
+	cfg Config
+	// quorum is nil if quorumErr says why the quorum cannot be used.
+	quorum    *client.Client
+	quorumErr error
+	// findServers is set by [Cluster.As] and [Unusable], and returns the bootstrap servers.
+	findServers func(context.Context) ([]string, error)
+	known       atomic.Pointer[knownBrokers]
+
+	// mu guards the following, and the setting of the cluster id.
+	mu sync.Mutex
+	// kafka is nil until the first call to a broker. servers are its bootstrap servers.
+	kafka   *kgo.Client
+	servers []string
+	// calls has every open client, with the number of calls that use it.
+	calls  map[*kgo.Client]int
+	closed bool
+}
+
+// New returns a Cluster. It connects on first use.
+func New(cfg Config) *Cluster {
+	c := &Cluster{cfg: cfg}
+	if c.quorum, c.quorumErr = cfg.dialQuorum(cfg.Controllers); c.quorumErr == nil {
+		c.quorum.SetClusterID(cfg.ClusterID)
+	}
+	return c
+}
+
+// Close closes the connections. Calls that are running or follow fail.
+func (c *Cluster) Close() {
+	if c.quorum != nil {
+		c.quorum.Close()
+	}
+	c.mu.Lock()
+	open := slices.Collect(maps.Keys(c.calls))
+	c.closed = true
+	c.mu.Unlock()
+	for _, cl := range open {
+		cl.Close()
+	}
+}
+
+// ReloadCertificates follows the renewals of the client's certificate files until ctx ends.
+func (c *Cluster) ReloadCertificates(ctx context.Context) {
+	if store := cmp.Or(c.cfg.Credentials.QuorumTLS, c.cfg.Credentials.BrokerTLS); store != nil { // one file gives one store
+		store.Watch(ctx, nil)
+	}
+}
+
+// ClusterID returns the cluster id, or "" if it is not known yet.
+func (c *Cluster) ClusterID() string {
+	if c.quorum == nil {
+		return c.cfg.ClusterID
+	}
+	return c.quorum.ClusterID()
+}
+
+// identify must precede each use of the metadata. It fails if the addresses lead to different clusters. After its
+// first success, the client itself rejects the nodes of other clusters.
+func (c *Cluster) identify(ctx context.Context) error {
+	if c.quorumErr != nil || c.quorum.ClusterID() != "" || len(c.cfg.Controllers) == 1 {
+		return c.quorumErr
+	}
+	id, err := IdentifyCluster(ctx, c.quorum, c.cfg.Controllers)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if id != "" && c.quorum.ClusterID() == "" {
+		c.quorum.SetClusterID(id)
+	}
+	return err
+}
+
+// acquireKafka returns the Kafka client for the given bootstrap servers. The caller passes it to releaseKafka.
+//
+// A change of the live brokers replaces the client. franz-go keeps a dead broker for minutes, and may pick it for any
+// request, even for the one that would reload its list of brokers.
+func (c *Cluster) acquireKafka(servers []string) (*kgo.Client, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return nil, kgo.ErrClientClosed
+	}
+	if c.kafka == nil || !slices.Equal(servers, c.servers) {
+		cl, err := c.cfg.DialBrokers(servers)
+		if err != nil {
+			return nil, err
+		}
+		c.kafka, c.servers = cl, servers
+	}
+	if c.calls == nil {
+		c.calls = map[*kgo.Client]int{}
+	}
+	c.calls[c.kafka]++
+	return c.kafka, nil
+}
+
+// releaseKafka ends a call, and closes the replaced clients that no call uses.
+func (c *Cluster) releaseKafka(used *kgo.Client) {
+	var unused []*kgo.Client
+	c.mu.Lock()
+	c.calls[used]--
+	for cl, calls := range c.calls {
+		if calls == 0 && cl != c.kafka && !c.closed {
+			unused = append(unused, cl)
+			delete(c.calls, cl)
+		}
+	}
+	c.mu.Unlock()
+	for _, cl := range unused {
+		cl.Close()
+	}
+}
+
+// bootstrapServers returns Config.Brokers, or else the listeners of the live brokers that fit the credentials. If img is
+// nil, it reads the metadata.
+func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers Result[[]string], err error) {
+	if c.findServers != nil {
+		servers.Value, err = c.findServers(ctx)
+		return servers, err
+	}
+	if len(c.cfg.Brokers) > 0 {
+		return Result[[]string]{Value: c.cfg.Brokers}, nil
+	}
+	if img == nil {
+		read, err := c.ImageAt(ctx, "")
+		if img, servers.Warnings = read.Value, read.Warnings; err != nil {
+			return servers, err
+		}
+	}
+	live := false
+	for b := range img.Brokers() {
+		if i := c.cfg.ownListener(b); img.ServesClients(b) && i >= 0 {
+			servers.Value = append(servers.Value, b.Listeners[i].Address())
+		}
+		live = live || !b.Fenced
+	}
+	switch {
+	case !live:
+		err = exit.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(c.cfg.Controllers, ", "))
+	case len(servers.Value) == 0:
+		err = exit.Usage("pass --command-config with the security.protocol of a listener", "no live broker has a %s listener", cmp.Or(c.cfg.Credentials.Protocol, "PLAINTEXT"))
+	}
+	return servers, err
+}
+
+// ownListener returns the index of the broker's first listener with the protocol of the credentials, or -1.
+func (cfg Config) ownListener(b *fsm.Broker) int {
+	return slices.IndexFunc(b.Listeners, func(l fsm.Listener) bool { return l.SecurityProtocol == cfg.Credentials.ProtocolID() })
+}
+
+func (cfg Config) dialQuorum(controllers []string) (*client.Client, error) {
+	if len(controllers) == 0 {
+		return nil, ErrOnlyBrokers
+	}
+	if err := cfg.Credentials.QuorumError; err != nil {
+		return nil, err
+	}
+	return client.New(client.Config{Controllers: controllers, TLS: cfg.Credentials.QuorumTLS, Dial: cfg.Dial, StopOnCertificate: true})
+}
+
+// DialBrokers returns a new Kafka client for the given bootstrap servers. The overrides replace default options.
+func (cfg Config) DialBrokers(servers []string, overrides ...kgo.Opt) (*kgo.Client, error) {
+	options := []kgo.Opt{
+		kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", cfg.Version),
+		kgo.RetryTimeout(cfg.Timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter),
+	}
+	if cfg.ClientID != "" {
+		options = append(options, kgo.ClientID(cfg.ClientID))
+	}
+	if cfg.Credentials.SASL != nil {
+		options = append(options, kgo.SASL(cfg.Credentials.SASL))
+	}
+	dial := cfg.Dial
+	if cfg.Credentials.BrokerTLS != nil {
+		dial = cfg.Credentials.BrokerTLS.Dial
+	}
+	if dial == nil && cfg.Redirects != nil {
+		dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+	}
+	if dial != nil {
+		options = append(options, kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, hungAfter)
+			defer cancel()
+			return dial(ctx, cmp.Or(cfg.Redirects[address], address))
+		}))
+	}
+	cl, err := kgo.NewClient(append(options, overrides...)...)
+	if err != nil {
+		return nil, exit.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
+	}
+	return cl, nil
+}

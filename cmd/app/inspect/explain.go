@@ -1,0 +1,203 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// storyEvents is the number of recent history events that an explanation considers.
+const storyEvents = 20
+
+// fencingEvents is the number of broker events that are searched for the reason of a fencing.
+const fencingEvents = 5000
+
+// Question names the subject of an explanation: a broker, or else a topic or one of its partitions.
+type Question struct {
+	Broker *int32
+	// Topic can also name a partition as orders-0, unless a topic has that name.
+	Topic     string
+	Partition *int32
+	// Moment is as for [Cluster.ImageAt].
+	Moment string
+	// NewPartitions and NewReplicas are the size with which to validate the creation of a missing topic, or -1.
+	NewPartitions int32
+	NewReplicas   int16
+}
+
+// Explain returns one explanation for a broker, a partition or a missing topic, and one for each partition of a topic.
+func (c *Cluster) Explain(ctx context.Context, q Question) (r Result[[]explain.Explanation], _ error) {
+	img, err := c.ImageAt(ctx, q.Moment)
+	if r.Warnings = img.Warnings; err != nil {
+		return r, err
+	}
+	facts := explain.Facts{Image: img.Value}
+	if q.Broker == nil && q.Partition == nil {
+		q.Topic, q.Partition = PartitionOf(q.Topic, topicIn(facts.Image))
+	}
+	topic, exists := facts.Image.TopicByName(q.Topic)
+	// Doctor can take most of the time, so it runs beside the other reads.
+	var doctor sync.WaitGroup
+	defer doctor.Wait()
+	var findings []*Finding
+	if q.Moment == "" {
+		doctor.Go(func() { findings = c.findingsFor(ctx, img.Value, q.Topic, exists) })
+		if q.Broker != nil || exists && facts.Image.NumLeaderless() > 0 {
+			facts.Live = c.live(ctx, &controllerv1.DiagnoseRequest{BrokerId: q.Broker, Topic: q.Topic})
+		}
+	}
+	if q.Broker == nil && !exists {
+		e, warnings, err := c.explainMissing(ctx, facts.Image, q)
+		doctor.Wait()
+		e.Prepend(explain.Facts{Findings: findings}.About(func(f *Finding) bool { return f.Topic == q.Topic }))
+		return Result[[]explain.Explanation]{[]explain.Explanation{e}, append(r.Warnings, warnings...)}, err
+	}
+	if err := c.addHistory(ctx, &facts, q); err != nil {
+		return r, err
+	}
+	doctor.Wait()
+	if facts.Findings = findings; q.Broker != nil {
+		r.Value = []explain.Explanation{explain.Broker(facts, *q.Broker)}
+		return r, nil
+	}
+	r.Value, err = explainPartitions(facts, topic, q.Partition)
+	return r, err
+}
+
+// findingsFor runs doctor. It checks only the groups that read the topic.
+func (c *Cluster) findingsFor(ctx context.Context, img *fsm.Image, topic string, exists bool) []*Finding {
+	var groups groupCheck
+	if exists {
+		groups = c.sampleGroups(topic)
+	}
+	d, _ := c.examine(ctx, img, groups) // it fails only without a quorum, and img has come from there
+	return d.findings()
+}
+
+func (c *Cluster) addHistory(ctx context.Context, facts *explain.Facts, q Question) (err error) {
+	if q.Broker != nil {
+		facts.Fencings, err = c.registrations(ctx, facts.Image, []int32{*q.Broker})
+		return err
+	}
+	history, err := c.Events(ctx, upTo(facts.Image, &quorumv1.HistoryRequest{Topic: q.Topic, PartitionId: q.Partition, Newest: storyEvents}))
+	if facts.Events = history.List; err == nil {
+		facts.Fencings, err = c.fencings(ctx, facts.Image)
+	}
+	return err
+}
+
+func explainPartitions(facts explain.Facts, t *fsm.Topic, partition *int32) (list []explain.Explanation, _ error) {
+	for n, p := range t.Partitions() {
+		if partition == nil || *partition == n {
+			list = append(list, explain.Partition(facts, t, n, p))
+		}
+	}
+	if len(list) == 0 {
+		return nil, exit.Failed("skiff topic describe "+t.Name(), "topic %s has %d partitions; partition %d does not exist", t.Name(), t.NumPartitions(), *partition)
+	}
+	return list, nil
+}
+
+// FencingFacts returns the metadata as [Cluster.ImageAt] does, and why its brokers are fenced.
+func (c *Cluster) FencingFacts(ctx context.Context, moment string) (Result[explain.Facts], error) {
+	img, err := c.ImageAt(ctx, moment)
+	r := Result[explain.Facts]{explain.Facts{Image: img.Value}, img.Warnings}
+	if err != nil {
+		return r, err
+	}
+	if r.Value.Fencings, err = c.fencings(ctx, img.Value); err != nil {
+		r.Warnings = append(r.Warnings, fmt.Sprint("cannot read the reasons for fenced brokers: ", err))
+	}
+	return r, nil
+}
+
+// fencings returns the registrations of the brokers that are fenced in img.
+func (c *Cluster) fencings(ctx context.Context, img *fsm.Image) ([]*quorumv1.HistoryEvent, error) {
+	var ids []int32
+	for b := range img.Brokers() {
+		if b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return c.registrations(ctx, img, ids)
+}
+
+// registrations returns the registration and fencing events of the brokers, using a single history request.
+func (c *Cluster) registrations(ctx context.Context, img *fsm.Image, ids []int32) ([]*quorumv1.HistoryEvent, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{BrokerIds: ids, Registrations: true, Newest: fencingEvents}))
+	return history.List, err
+}
+
+// upTo limits a history request to the events that the image includes.
+func upTo(img *fsm.Image, req *quorumv1.HistoryRequest) *quorumv1.HistoryRequest {
+	req.Until = &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: img.AppliedOffset()}}
+	return req
+}
+
+// explainMissing shows the history of a topic that does not exist, and whether it could be created now.
+func (c *Cluster) explainMissing(ctx context.Context, img *fsm.Image, q Question) (e explain.Explanation, warnings []string, _ error) {
+	topic := q.Topic
+	if topic == "broker" && q.Partition != nil {
+		return e, nil, exit.Usage(fmt.Sprintf("skiff explain broker %d", *q.Partition), "there is no topic named \"broker\"")
+	}
+	e = explain.Explanation{Subject: topic, State: "does not exist", Because: []string{}, Needs: []string{}}
+	history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{Topic: topic, Newest: storyEvents}))
+	if err != nil {
+		return e, nil, err
+	}
+	e.Story = explain.Topic(history.List, topic)
+	if q.Moment != "" {
+		return e, nil, nil
+	}
+	warnings, err = c.WithAdmin(ctx, func(ctx context.Context, admin *Admin) error {
+		groups, err := admin.ListGroups(ctx)
+		if _, ok := groups[topic]; ok {
+			e.Needs = append(e.Needs, "a consumer group has this name: skiff explain group "+topic)
+		} else if err != nil {
+			e.Needs = append(e.Needs, "could not check for a consumer group with this name, because a broker did not respond: skiff group list")
+		}
+		results, err := admin.ValidateCreateTopics(ctx, q.NewPartitions, q.NewReplicas, nil, topic)
+		if err != nil {
+			return err
+		}
+		for _, a := range results {
+			if a.Err == nil {
+				e.Needs = append(e.Needs, fmt.Sprintf("it can be created with %d partitions and %d replicas: skiff topic create %s", a.NumPartitions, a.ReplicationFactor, topic))
+				continue
+			}
+			e.Because = append(e.Because, fmt.Sprintf("it cannot be created: %s", advice.KafkaMessage(a.Err, a.ErrMessage)))
+		}
+		return nil
+	})
+	return e, warnings, err
+}
+
+// live fetches the details that only the active controller has. It returns nil if there is no such controller or if it
+// does not respond: an explanation must work then, too.
+func (c *Cluster) live(ctx context.Context, req *controllerv1.DiagnoseRequest) *controllerv1.DiagnoseResponse {
+	ctx, cancel := WithCatchUpTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	resp, err := c.quorum.Diagnose(ctx, req)
+	if err != nil {
+		return nil
+	}
+	return resp
+}
+
+// ExplainGroup adds the findings of doctor to the diagnosis of a group. Without access to the quorum there are none.
+func (c *Cluster) ExplainGroup(ctx context.Context, g lag.Group, e *explain.Explanation) {
+	if d, err := c.examine(ctx, nil, nil); err == nil && d.Quorum.reference() != nil {
+		e.Prepend(explain.Facts{Findings: d.findings()}.AboutGroup(g.Group, g.Coordinator))
+	}
+}

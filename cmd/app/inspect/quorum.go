@@ -1,0 +1,378 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/exit"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// Node is one quorum node.
+type Node struct {
+	ID             int32  `json:"id"`
+	Address        string `json:"address"`
+	State          string `json:"state"`
+	Term           uint64 `json:"term"`
+	LeaderID       int32  `json:"leader_id"`
+	LastLogIndex   uint64 `json:"last_log_index"`
+	CommitIndex    uint64 `json:"commit_index"`
+	AppliedIndex   uint64 `json:"applied_index"`
+	SnapshotIndex  uint64 `json:"snapshot_index"`
+	Lineage        string `json:"lineage"`
+	MetadataOffset int64  `json:"metadata_offset"`
+	Epoch          int64  `json:"controller_epoch"`
+	Digest         string `json:"digest"`
+	Active         bool   `json:"active"`
+	Ready          bool   `json:"ready"`
+	Trouble        string `json:"trouble"`
+	// Role is voter, learner or joining. It is empty for a node outside the quorum.
+	Role string `json:"role"`
+	// Behind and LastHeardMs are the fields of [quorumv1.Member]. They are nil without an active controller.
+	Behind      *uint64 `json:"behind,omitempty"`
+	LastHeardMs *int64  `json:"last_heard_ms,omitempty"`
+	// Build is the node's release.
+	Build string `json:"build"`
+	// Unconfirmed is set between a restore and `skiff quorum confirm`.
+	Unconfirmed bool `json:"unconfirmed"`
+	// DiskLow is set if the disk is nearly full.
+	DiskLow bool `json:"disk_low"`
+	// Frozen is set if the node has stopped applying metadata. Trouble has the reason.
+	Frozen bool `json:"-"`
+	// The remaining fields are used only for the diagnosis.
+	Cluster   string  `json:"-"`
+	Directory string  `json:"-"`
+	Voters    []Voter `json:"-"`
+	learners  []Voter
+	lineage   fsm.LineageID
+	result    NodeResponse
+}
+
+// Quorum is the state of all quorum nodes.
+type Quorum struct {
+	ClusterID string `json:"cluster_id"`
+	ActiveID  int32  `json:"active_id"`
+	Healthy   bool   `json:"healthy"`
+	Nodes     []Node `json:"nodes"`
+	// Tolerance and Changes come from the active controller.
+	Tolerance *VoterSet      `json:"tolerance,omitempty"`
+	Changes   []MemberChange `json:"changes,omitempty"`
+	// Problems are in the order in which to repair them. A healthy quorum can have some, such as a wrong clock.
+	Problems []*Finding `json:"-"`
+	// local and image are used only for the diagnosis. image is nil unless the caller follows the metadata.
+	local LocalFixes
+	image *fsm.Image
+}
+
+// Quorum queries all quorum nodes. An unreachable cluster is a problem in the result, and not an error.
+func (c *Cluster) Quorum(ctx context.Context) (Quorum, error) {
+	return c.diagnoseQuorum(ctx, c.cfg.Timeout)
+}
+
+// diagnoseQuorum is like inspectQuorum, but also finds the problems.
+func (c *Cluster) diagnoseQuorum(ctx context.Context, timeout time.Duration) (Quorum, error) {
+	if c.quorumErr != nil {
+		return Quorum{}, c.quorumErr
+	}
+	var local LocalFixes
+	if c.cfg.LocalFixes != nil {
+		local = c.cfg.LocalFixes(ctx) // first, because a node that hangs can use up the time
+	}
+	s := c.inspectQuorum(ctx, timeout)
+	s.local = local
+	s.diagnose()
+	return s, nil
+}
+
+// TroubleOf returns a node's own message, unless that repeats or contradicts the problems of the quorum.
+func (s Quorum) TroubleOf(n Node) string {
+	switch {
+	case n.silent() || n.Frozen || n.isJoining():
+	case n.State == preparedState: // the survivor of a recovery may have the only copy of the metadata
+		return "an init, a recovery or a restore is unfinished; keep this disk"
+	case n.Lineage == "":
+		return "empty"
+	case !n.Ready && slices.ContainsFunc(s.Problems, func(p *Finding) bool { return p.Kind == finding.NoMajority }):
+		return "no majority"
+	}
+	return n.Trouble
+}
+
+// Err returns nil if the quorum is healthy, and its problems otherwise.
+func (s Quorum) Err() error {
+	if s.Healthy {
+		return nil
+	}
+	if !slices.ContainsFunc(s.Nodes, Node.reachable) {
+		return exit.Failed(s.Problems[0].Fix, "%s", s.Problems[0].Cause)
+	}
+	cause, step := joined(s.Problems)
+	if known := s.reference(); known != nil && known.Active && len(known.Voters) > 2 && s.margin(known) == 0 {
+		cause += "; the quorum still works, but one more failure will stop it"
+	}
+	return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the quorum is not healthy: " + cause, Fix: step.Fix}
+}
+
+// lineageText formats a lineage, and the zero value as "".
+func lineageText(id fsm.LineageID) string {
+	if id == (fsm.LineageID{}) {
+		return ""
+	}
+	return id.String()
+}
+
+// Node states besides Raft's own.
+const (
+	// unreachable means that the node did not respond.
+	unreachable = "unreachable"
+	// dead means that the connection was refused: the machine is up, but the process is not.
+	dead = "dead"
+	// preparedState means that an init or a restore has started on the node, but is not committed.
+	preparedState = "prepared"
+)
+
+// silent reports whether the node failed to respond.
+func (n Node) silent() bool { return n.State == unreachable || n.State == dead }
+
+// FetchQuorum queries the nodes at the known addresses, and then any other voters that they list.
+// It does not set Healthy and Problems.
+func FetchQuorum(ctx context.Context, c *client.Client, known []string) Quorum {
+	return collectQuorumStatus(known, func(list []string) []NodeResponse { return FetchNodeStatuses(ctx, c.QuorumStatus, list) })
+}
+
+// inspectQuorum is like FetchQuorum, but also returns nodes of other clusters, so that a diagnosis can name them.
+// Each round of requests takes at most timeout.
+func (c *Cluster) inspectQuorum(ctx context.Context, timeout time.Duration) Quorum {
+	return collectQuorumStatus(c.cfg.Controllers, func(list []string) []NodeResponse {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return FetchNodeStatuses(ctx, c.quorum.AnyClusterStatus, list)
+	})
+}
+
+// commonCluster returns the cluster id of most of the initialised nodes, or "" if there is none.
+func commonCluster(results []NodeResponse) (common string) {
+	counts := make(map[string]int)
+	for _, r := range results {
+		if id := r.Status.GetPlan().GetClusterId(); r.Status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED {
+			if counts[id]++; counts[id] > counts[common] || counts[id] == counts[common] && r.Status.GetActive() {
+				common = id
+			}
+		}
+	}
+	return common
+}
+
+// isForeign reports whether a node belongs to another cluster than most nodes.
+func (s Quorum) isForeign(st *quorumv1.StatusResponse) bool {
+	id := st.GetPlan().GetClusterId()
+	return id != "" && s.ClusterID != "" && id != s.ClusterID
+}
+
+// collectQuorumStatus calls fetch until the responses name no further address.
+func collectQuorumStatus(known []string, fetch func([]string) []NodeResponse) Quorum {
+	result := Quorum{ActiveID: -1}
+	asked := make(map[string]bool)
+	ids := make(map[string]int32) // node ids by address, from the voter lists
+	seen := make(map[string]bool) // directory ids of the nodes that have responded
+	for len(known) > 0 {
+		results := fetch(known)
+		result.ClusterID = cmp.Or(result.ClusterID, commonCluster(results))
+		for _, a := range known {
+			asked[a] = true
+		}
+		known = nil
+		for _, a := range results {
+			if a.Status != nil && seen[string(a.Status.GetDirectoryId())] {
+				continue // a second address of the same node
+			}
+			result.add(a)
+			if a.Status == nil {
+				continue
+			}
+			seen[string(a.Status.GetDirectoryId())] = true
+			if result.isForeign(a.Status) {
+				continue // its voters are not ours
+			}
+			for _, v := range slices.Concat(a.Status.GetVoters(), a.Status.GetLearners()) {
+				ids[v.GetAddress()] = v.GetNodeId()
+				if address := v.GetAddress(); address != "" && !asked[address] && !slices.Contains(known, address) {
+					known = append(known, address)
+				}
+			}
+		}
+	}
+	result.identify(ids)
+	result.dropOldAddresses()
+	result.assignRoles()
+	slices.SortFunc(result.Nodes, func(a, b Node) int {
+		if a.ID != b.ID {
+			return int(a.ID) - int(b.ID)
+		}
+		return strings.Compare(a.Address, b.Address)
+	})
+	return result
+}
+
+// identify fills in the ids of unreachable nodes from the other nodes' voter lists.
+func (s *Quorum) identify(ids map[string]int32) {
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		if id, ok := ids[n.Address]; ok && n.silent() {
+			n.ID = id
+		}
+	}
+}
+
+// dropOldAddresses removes unreachable addresses of nodes that responded at another address.
+func (s *Quorum) dropOldAddresses() {
+	here := make(map[int32]bool)
+	for _, n := range s.Nodes {
+		here[n.ID] = here[n.ID] || n.ID >= 0 && n.reachable()
+	}
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.silent() && here[n.ID] })
+}
+
+// NodeResponse is the response or the error from one address.
+type NodeResponse struct {
+	Address string
+	Status  *quorumv1.StatusResponse
+	Err     error
+	// sent and received are the times of the request and the response.
+	sent, received time.Time
+}
+
+// FetchNodeStatuses calls ask for all addresses at once.
+func FetchNodeStatuses(ctx context.Context, ask func(context.Context, string) (*quorumv1.StatusResponse, error), list []string) []NodeResponse {
+	results := make([]NodeResponse, len(list))
+	var all sync.WaitGroup
+	for i, address := range list {
+		all.Go(func() {
+			sent := time.Now()
+			status, err := ask(ctx, address)
+			results[i] = NodeResponse{Address: address, Status: status, Err: err, sent: sent, received: time.Now()}
+		})
+	}
+	all.Wait()
+	return results
+}
+
+// add appends one node.
+func (s *Quorum) add(a NodeResponse) {
+	if a.Status == nil {
+		n := Node{ID: -1, Address: a.Address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.Err), result: a}
+		if client.DialFailureOf(a.Err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED {
+			n.State = dead
+		}
+		s.Nodes = append(s.Nodes, n)
+		return
+	}
+	st := a.Status
+	n := Node{
+		ID: st.GetNodeId(), Address: a.Address, State: st.GetRaftState(), Term: st.GetTerm(), LeaderID: st.GetLeaderId(),
+		LastLogIndex: st.GetLastLogIndex(), CommitIndex: st.GetCommitIndex(), AppliedIndex: st.GetAppliedIndex(),
+		SnapshotIndex: st.GetSnapshotIndex(), MetadataOffset: max(0, st.GetNextMetadataOffset()-1), Epoch: st.GetControllerEpoch(),
+		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive() && !s.isForeign(st), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
+		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(), Build: st.GetBuild(),
+		Cluster: st.GetPlan().GetClusterId(), Directory: DirectoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
+		learners: votersOf(st.GetLearners()), result: a,
+	}
+	if n.State == "" {
+		n.State = strings.ToLower(strings.TrimPrefix(st.GetState().String(), "NODE_STATE_"))
+	}
+	if uuid, err := fsm.UUIDFromBytes(st.GetLineage().GetUuid()); err == nil {
+		n.lineage = fsm.LineageID{Number: st.GetLineage().GetNumber(), UUID: uuid}
+		n.Lineage = lineageText(n.lineage)
+	}
+	if frozen := st.GetFrozen(); frozen != "" {
+		n.Trouble, n.Frozen = frozen, true
+	}
+	if n.Active {
+		s.ActiveID = n.ID
+		s.setMembership(st.GetMembership())
+	}
+	if s.ClusterID == "" {
+		s.ClusterID = st.GetPlan().GetClusterId()
+	}
+	s.Nodes = append(s.Nodes, n)
+}
+
+// Voter is an entry of the quorum's voter list.
+type Voter struct {
+	ID        int32
+	Directory string
+	Address   string
+}
+
+func (n Node) reachable() bool { return !n.silent() }
+
+// reference returns the node to take the voter list from, or nil if no initialised node responded. It prefers the
+// active controller, then the cluster with the most nodes, then the newest metadata.
+func (s Quorum) reference() *Node {
+	var best *Node
+	clusterSize := func(n *Node) (count int) {
+		for _, other := range s.Nodes {
+			if other.Lineage != "" && other.Cluster == n.Cluster {
+				count++
+			}
+		}
+		return count
+	}
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		if n.Lineage == "" {
+			continue
+		}
+		if best == nil || n.Active && !best.Active || n.Active == best.Active && cmp.Or(clusterSize(n)-clusterSize(best),
+			cmp.Compare(n.lineage.Number, best.lineage.Number), cmp.Compare(n.MetadataOffset, best.MetadataOffset)) > 0 {
+			best = n
+		}
+	}
+	return best
+}
+
+// nodeOf returns the status of the node with the voter's id, or a placeholder if there is no such node.
+func (s Quorum) nodeOf(v Voter) Node {
+	best := Node{ID: v.ID, Address: v.Address, State: unreachable}
+	for _, n := range s.Nodes {
+		atItsAddress := best.silent() && n.Address == v.Address
+		if n.ID == v.ID && (atItsAddress || n.reachable() && (best.silent() || n.Directory == v.Directory)) {
+			best = n
+		}
+	}
+	return best
+}
+
+// Unconfirmed reports whether a restore awaits confirmation. It prefers the active controller's view, because followers
+// may lag. After a restart without a leader, a node has applied only its snapshot, which may precede the confirmation.
+func (s Quorum) Unconfirmed() bool {
+	if i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Active }); i >= 0 {
+		return s.Nodes[i].Unconfirmed
+	}
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Unconfirmed && n.CommitIndex >= n.AppliedIndex })
+}
+
+func votersOf(list []*quorumv1.Voter) []Voter {
+	voters := make([]Voter, 0, len(list))
+	for _, v := range list {
+		voters = append(voters, Voter{ID: v.GetNodeId(), Directory: DirectoryText(v.GetDirectoryId()), Address: v.GetAddress()})
+	}
+	return voters
+}
+
+// DirectoryText formats a directory id, and an invalid one as "".
+func DirectoryText(raw []byte) string {
+	id, err := fsm.UUIDFromBytes(raw)
+	if err != nil {
+		return ""
+	}
+	return id.String()
+}

@@ -1,0 +1,121 @@
+// Package output prints what a command shows: its result as a table, JSON or YAML, and its progress.
+package output
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// Format is the value of the --output flag.
+type Format string
+
+// The formats.
+const (
+	Table Format = "table" // fits [Columns]
+	Wide  Format = "wide"  // all columns, and one line for each row
+	JSON  Format = "json"
+	YAML  Format = "yaml"
+)
+
+// String implements pflag.Value.
+func (f *Format) String() string { return string(*f) }
+
+// Type implements pflag.Value.
+func (f *Format) Type() string { return "table|wide|json|yaml" }
+
+// Set implements pflag.Value.
+func (f *Format) Set(s string) error {
+	switch Format(s) {
+	case Table, Wide, JSON, YAML:
+		*f = Format(s)
+		return nil
+	}
+	return fmt.Errorf("want table, wide, json or yaml")
+}
+
+// IsTable reports whether the format is for people, and not for programs.
+func (f Format) IsTable() bool { return f == Table || f == Wide }
+
+// Print writes value if the format is JSON or YAML, and table otherwise. It escapes control characters.
+func Print(w io.Writer, f Format, value any, table Rows) error {
+	var err error
+	switch f {
+	case JSON:
+		encoder := json.NewEncoder(Escape(w))
+		encoder.SetIndent("", "  ")
+		err = encoder.Encode(value)
+	case YAML:
+		err = printYAML(w, value)
+	case Table:
+		columns := width(w)
+		err = table.narrow(columns).write(w, columns)
+	case Wide:
+		err = table.write(w, math.MaxInt)
+	}
+	if err != nil {
+		return exit.Failed("", "print: %v", err)
+	}
+	return nil
+}
+
+// printYAML converts through JSON, so that both formats use the json struct tags.
+func printYAML(w io.Writer, value any) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	var plain yaml.Node
+	if err := yaml.Unmarshal([]byte(config.Printable(string(data))), &plain); err != nil {
+		return err
+	}
+	blockStyle(&plain)
+	var text bytes.Buffer
+	encoder := yaml.NewEncoder(&text)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(&plain); err != nil {
+		return err
+	}
+	if err := encoder.Close(); err != nil {
+		return err
+	}
+	_, err = text.WriteTo(Escape(w))
+	return err
+}
+
+// blockStyle replaces JSON's braces and quotes with YAML's block style.
+func blockStyle(n *yaml.Node) {
+	if len(n.Content) > 0 {
+		n.Style &^= yaml.FlowStyle
+	}
+	if n.Kind == yaml.ScalarNode && config.Printable(n.Value) == n.Value { // escapes need their quotes
+		n.Style = 0
+	}
+	for _, child := range n.Content {
+		blockStyle(child)
+	}
+}
+
+// Escape returns a writer that applies [config.Printable] to each line. Each Write must contain whole characters.
+func Escape(w io.Writer) io.Writer { return escaper{w} }
+
+type escaper struct{ w io.Writer }
+
+func (e escaper) Write(p []byte) (int, error) {
+	lines := strings.Split(string(p), "\n")
+	for i, line := range lines {
+		lines[i] = config.Printable(line)
+	}
+	if _, err := io.WriteString(e.w, strings.Join(lines, "\n")); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
