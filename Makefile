@@ -125,7 +125,7 @@ lint: tools ## run the linters, and check that the schema can still read existin
 generate: tools ## generate Go from the schema and docs/reference from the code; format; tidy go.mod
 	buf format -w
 	buf generate --template proto/buf.gen.yaml
-	CGO_ENABLED=0 go test -trimpath -tags invariants -run '^TestReferenceOf' ./cmd/app/node/config ./cmd/app/node/daemon ./cmd/app/cli ./test/monitoring ./test/helm -rewrite
+	CGO_ENABLED=0 go test -trimpath -tags invariants -run '^TestReferenceOf' ./cmd/app/node/config ./cmd/app/node/daemon ./cmd/app/cli ./test/deploy/monitoring ./test/deploy/helm -rewrite
 	golangci-lint fmt ./...
 	go mod tidy
 
@@ -147,13 +147,13 @@ level-schema: tools
 
 .PHONY: record-kafka
 record-kafka: clients
-	test/conformance/record.sh
-	test/conformance/record-access.sh
-	test/operations/record.sh '$(CLIENTS)/java' broker
-	test/operations/record.sh '$(CLIENTS)/java' controller
+	test/compat/conformance/record.sh
+	test/compat/conformance/record-access.sh
+	test/e2e/operations/record.sh '$(CLIENTS)/java' broker
+	test/e2e/operations/record.sh '$(CLIENTS)/java' controller
 
 # The directory is named after the pinned versions, so changing one reinstalls the clients.
-CLIENT_PINS := test/security/testdata/clients
+CLIENT_PINS := test/e2e/security/testdata/clients
 CLIENTS = $(TOOLS)/clients-$(shell { cat $(CLIENT_PINS)/pom.xml $(CLIENT_PINS)/requirements.txt $(CLIENT_PINS)/package-lock.json; python3 -V 2>&1; } | cksum | cut -d' ' -f1)
 
 # clients installs the Python and Java clients, and prints their directory. It needs pip, java 17 and mvn.

@@ -12,7 +12,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# The smoke tests start real processes. Together with test/conformance, they are the end of tier 1.
+# The smoke tests start real processes. Together with test/compat/conformance, they are the end of tier 1.
 smoke_tests=(
 	TestOperatorsWalk
 	TestKcatListsThreeBrokers
@@ -23,7 +23,7 @@ smoke_tests=(
 	TestAdminAnswersEqualKafkas
 	TestEveryRightHasTheSameEffectAsInKafka
 )
-smoke_packages=(./cmd/skiff ./test/conformance ./test/e2e)
+smoke_packages=(./cmd/skiff ./test/compat/conformance ./test/e2e)
 smoke="^($(IFS='|' && echo "${smoke_tests[*]}"))\$"
 
 # The long suites and the benchmarks. The text after ## is the description in their list.
@@ -31,60 +31,60 @@ suite() {
 	case $1 in
 	long/torture) ## inject faults for DURATION=900 seconds, and check every acknowledged record (SEED, SECURE=1, DURABLE=1, OUT=report.md)
 		local seconds=${DURATION:-900}
-		verbose $((seconds / 50 + 30))m TestNothingAcknowledgedIsLostUnderTorture ./test/torture -seconds "$seconds" \
+		verbose $((seconds / 50 + 30))m TestNothingAcknowledgedIsLostUnderTorture ./test/faults/torture -seconds "$seconds" \
 			-secure="${SECURE:-0}" -durable="${DURABLE:-0}" -seed "${SEED:-0}" -out "$(report_file)"
 		;;
 	long/transactions) ## inject faults and late requests for DURATION=900 seconds, and check every transaction (SEED, DURABLE=1, OUT=report.md)
 		local seconds=${DURATION:-900}
-		verbose $((seconds / 50 + 30))m TestTransactionsHaveNoAnomalyUnderTorture ./test/torture -seconds "$seconds" \
+		verbose $((seconds / 50 + 30))m TestTransactionsHaveNoAnomalyUnderTorture ./test/faults/torture -seconds "$seconds" \
 			-durable="${DURABLE:-0}" -seed "${SEED:-0}" -out "$(report_file)"
 		;;
 	long/txn-seeds) ## check transactions in virtual time, under SEEDS=100 random orders of faults that include a restore (SEED)
-		verbose $((${SEEDS:=100} + 10))m TestTransactionsHaveNoAnomalyInVirtualTime ./test/transactions -seeds "$SEEDS" -seed "${SEED:-1}"
+		verbose $((${SEEDS:=100} + 10))m TestTransactionsHaveNoAnomalyInVirtualTime ./test/faults/transactions -seeds "$SEEDS" -seed "${SEED:-1}"
 		;;
 	long/torn-kafka) ## check that the checker of transactions finds KAFKA-17754 on Apache Kafka (needs java 17 and mvn, or JARS=directory)
-		[[ -n ${JARS:-} ]] || mvn -q -B -f test/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory="${JARS:=$PWD/bin/kafka-jars}"
-		verbose 20m TestCheckerFindsTheTornTransactionOfApacheKafka ./test/transactions -kafka "$JARS"
+		[[ -n ${JARS:-} ]] || mvn -q -B -f test/compat/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory="${JARS:=$PWD/bin/kafka-jars}"
+		verbose 20m TestCheckerFindsTheTornTransactionOfApacheKafka ./test/faults/transactions -kafka "$JARS"
 		;;
 	long/power-cuts) ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for five minutes (needs root)
-		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog|ABrokerThatNeverReturns' ./test/torture -absence 310s
+		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog|ABrokerThatNeverReturns' ./test/faults/torture -absence 310s
 		;;
 	long/blackouts) ## cut the power of all brokers CUTS=100 times on ext4 and on XFS, under transactions, compaction and moves (needs root)
-		verbose $((${CUTS:=100} + 10))m TestDurableTopicsSurviveManyBlackouts ./test/torture -blackouts "$CUTS"
+		verbose $((${CUTS:=100} + 10))m TestDurableTopicsSurviveManyBlackouts ./test/faults/torture -blackouts "$CUTS"
 		;;
 	long/bit-flips) ## flip a random bit in a file of one broker and kill all brokers, in SEEDS=100 clusters
 		verbose $((${SEEDS:=100} + 10))m TestAFlippedBitInAnyFileLosesNothing ./test/e2e -test.parallel 4 -flip-seeds "$SEEDS"
 		;;
 	long/txn-blackouts) ## cut the power of all brokers CUTS=50 times, and check every transaction in topics without flush settings (needs root)
-		verbose $((${CUTS:=50} + 10))m TestTransactionsSurviveBlackoutsWithoutFlushSettings ./test/torture -blackouts "$CUTS"
+		verbose $((${CUTS:=50} + 10))m TestTransactionsSurviveBlackoutsWithoutFlushSettings ./test/faults/torture -blackouts "$CUTS"
 		;;
 	long/journal) ## crash SEEDS=100 random stories of a journal at every write, and fail each write
 		verbose $((${SEEDS:=100} + 10))m 'JournalSurvives' ./brokerd/partlog -journal-seeds "$SEEDS"
 		;;
 	long/outages) ## hold each kind of outage for 40 s under load, and check that doctor, explain and the console name it alike (needs root; RUN=disk)
-		verbose 20m TestDoctorNamesWhatMakesAClientFail ./test/torture -hold 40s -outages "${RUN:-.}"
+		verbose 20m TestDoctorNamesWhatMakesAClientFail ./test/faults/torture -hold 40s -outages "${RUN:-.}"
 		;;
 	long/one-fault) ## give one broker of three each kind of fault, and time until applications work again (needs root; RUN=disk)
-		verbose 30m TestApplicationsWorkDuringAnyOneFault ./test/torture -timed -faults "${RUN:-.}"
+		verbose 30m TestApplicationsWorkDuringAnyOneFault ./test/faults/torture -timed -faults "${RUN:-.}"
 		;;
 	long/mistakes) ## make MISTAKES=200 random operator mistakes on a real cluster, and check each recovery (SEED)
-		verbose $((${MISTAKES:=200} + 10))m TestClusterRecoversFromOperatorMistakes ./test/torture -mistakes "$MISTAKES" -seed "${SEED:-0}"
+		verbose $((${MISTAKES:=200} + 10))m TestClusterRecoversFromOperatorMistakes ./test/faults/torture -mistakes "$MISTAKES" -seed "${SEED:-0}"
 		;;
 	long/matrix) ## kill processes at every write, sync, rename and removal of a file, and check the recovery (RUN)
-		SKIFF_TEST_POWERCUT=all verbose 120m "${RUN:-.}" ./test/crash
+		SKIFF_TEST_POWERCUT=all verbose 120m "${RUN:-.}" ./test/faults/crash
 		;;
 	long/moves) ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
-		verbose 60m "${RUN:-.}" ./test/moves -full -out "$(report_file)"
+		verbose 60m "${RUN:-.}" ./test/e2e/moves -full -out "$(report_file)"
 		;;
 	long/balance) ## add, kill, fill, restart and remove brokers under load with balance.mode=auto (needs root; RUN)
-		verbose 20m "${RUN:-^TestBalancer}" ./test/moves -balance
+		verbose 20m "${RUN:-^TestBalancer}" ./test/e2e/moves -balance
 		;;
 	long/models) ## run the packages with model tests on CHECKS=1000 new random cases each (SEED repeats a failure; RUN)
 		RAPID_SEED=${SEED:-0} RAPID_CHECKS=${CHECKS:-1000} TIMEOUT=60m report go_test_in_memory -run "${RUN:-.}" \
 			$(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net\/rapid/ {print $1}')
 		;;
 	long/mutants) ## disable one safety check at a time, and check that a test fails (ARGS="-suite guard")
-		go run ./test/mutants "${args[@]:1}"
+		go run ./test/faults/mutants "${args[@]:1}"
 		;;
 	long/membership) ## explore the model of voter changes with three requests, and change real voters under 50 fault seeds
 		verbose 60m TestEveryReachableStateIsSafeAndRecoverable ./quorum/membership -requests 3
@@ -94,18 +94,18 @@ suite() {
 		verbose 60m 'ASimpleFilter|SurvivesACrashAtEveryWrite' ./brokerd/partlog -txn-seeds 3000
 		;;
 	long/upgrades) ## upgrade a cluster to the next level node by node, in all 20 orders (UPGRADES=60 also moves the controller; SEED)
-		verbose $((${UPGRADES:=20} * 2 + 10))m TestRollingUpgrade ./test/operations -test.parallel 4 \
+		verbose $((${UPGRADES:=20} * 2 + 10))m TestRollingUpgrade ./test/e2e/operations -test.parallel 4 \
 			-upgrade-restore -upgrades "$UPGRADES" -upgrade-seed "${SEED:-0}"
 		;;
 	long/recoveries) ## destroy two of three quorum disks in 20 random runs, and check each recovery report
-		verbose 20m TestTwoOfThreeDisksAreDestroyed ./test/operations -test.parallel 4 -recoveries 20
+		verbose 20m TestTwoOfThreeDisksAreDestroyed ./test/e2e/operations -test.parallel 4 -recoveries 20
 		;;
 	long/balancing) ## balance STARTS=1000 random clusters in virtual time, and compare the copied bytes with a lower bound (SEED)
 		verbose 60m TestBalancerEndsSafelyAndCopiesLittle ./test/sim/balancing -starts "${STARTS:-1000}" -first "${SEED:-0}"
 		;;
 	long/autojoin) ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
 		verbose 20m TestWipedNodeVotesAgainByItself ./quorum -join-seeds 50
-		verbose 20m TestWipedControllerJoinsByItselfOverTLS ./test/operations -test.count 3 -join-limit 30s
+		verbose 20m TestWipedControllerJoinsByItselfOverTLS ./test/e2e/operations -test.count 3 -join-limit 30s
 		;;
 	long/sessions) ## check that no broker is fenced by TURN=10m of full load, or by starts with SIZES=50000 partitions (needs Linux)
 		SYSTEMS=skiff LOADS=${LOADS:-produce-16k} ROUNDS=1 TURN=${TURN:-10m} compare_brokers brokers
@@ -118,28 +118,28 @@ suite() {
 	long/clients) ## run the Python and Java clients and Kafka's tools, as CI does (needs pip, java 17, mvn and prometheus)
 		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)
 		export SKIFF_TEST_CLIENTS
-		verbose 20m TestPythonAndJavaClients ./test/security
-		verbose 20m 'TestOperationsPage/kafka|TestQuorumTool' ./test/operations
-		verbose 20m TestPrometheusScrapesACluster ./test/monitoring
+		verbose 20m TestPythonAndJavaClients ./test/e2e/security
+		verbose 20m 'TestOperationsPage/kafka|TestQuorumTool' ./test/e2e/operations
+		verbose 20m TestPrometheusScrapesACluster ./test/deploy/monitoring
 		;;
 	long/kafka) ## run Apache Kafka's own integration tests (needs a JDK and mvn; RUN=Class or Class#method, ARGS=-help)
 		build_skiff
-		go run ./test/kafka -skiff "$SKIFF_BIN" -tools "${TOOLS:-bin/tools}" -run "${RUN:-}" "${args[@]:1}"
+		go run ./test/compat/kafka -skiff "$SKIFF_BIN" -tools "${TOOLS:-bin/tools}" -run "${RUN:-}" "${args[@]:1}"
 		;;
 	long/programs) ## run Kafka Streams, Flink, franz-go's tests and six client libraries with transactions (RUN; needs pip, npm, a JDK and mvn)
 		SKIFF_TEST_CLIENTS=$(make --no-print-directory clients)
 		export SKIFF_TEST_CLIENTS
-		verbose 60m "${RUN:-.}" ./test/programs -slow
+		verbose 60m "${RUN:-.}" ./test/compat/programs -slow
 		;;
 	long/registry) ## write and read Avro with the schema registry Karapace (needs pip and KARAPACE=docker, podman, or a Python that has it)
-		verbose 20m TestTheExampleOfTheSchemaRegistryPage ./test/programs -karapace "${KARAPACE:-docker}"
+		verbose 20m TestTheExampleOfTheSchemaRegistryPage ./test/compat/programs -karapace "${KARAPACE:-docker}"
 		;;
 	long/screenshots) ## replace the screenshots in docs/images, and write one of every page of the console into bin/screenshots (needs chromium)
 		mkdir -p bin/screenshots
-		SKIFF_CI=1 verbose 20m . ./test/console -images "$PWD/docs/images" -screenshots "$PWD/bin/screenshots"
+		SKIFF_CI=1 verbose 20m . ./test/e2e/console -images "$PWD/docs/images" -screenshots "$PWD/bin/screenshots"
 		;;
 	long/testssl) ## scan every port of the production setup (needs testssl.sh)
-		verbose 20m TestProductionSetup ./test/security -testssl "$(command -v testssl.sh || echo testssl)"
+		verbose 20m TestProductionSetup ./test/e2e/security -testssl "$(command -v testssl.sh || echo testssl)"
 		;;
 	long/image) ## test the container image (needs root, podman, docker-compose, kcat, a JDK, mvn and port 9092)
 		make --no-print-directory image
@@ -148,9 +148,9 @@ suite() {
 	long/kubernetes) ## install, update, damage and scale the Helm chart on a real kubelet, under load (needs root; see docs/internals/testing.md; RUN)
 		[[ -n ${IMAGE:-} ]] || make --no-print-directory image
 		mkdir -p bin
-		go test -c -tags "$TAGS" -o bin/kubernetes.test ./test/kubernetes
-		test/kubernetes/cluster.sh "${IMAGE:-dist/skiff-image.tar}" \
-			env -C test/kubernetes ../../bin/kubernetes.test -test.v -test.timeout 60m -test.run "${RUN:-.}"
+		go test -c -tags "$TAGS" -o bin/kubernetes.test ./test/deploy/kubernetes
+		test/deploy/kubernetes/cluster.sh "${IMAGE:-dist/skiff-image.tar}" \
+			env -C test/deploy/kubernetes ../../../bin/kubernetes.test -test.v -test.timeout 60m -test.run "${RUN:-.}"
 		;;
 	long/release) ## install the packages under systemd, and compare two builds (needs root, podman, debootstrap and kcat)
 		make --no-print-directory release
@@ -178,7 +178,7 @@ suite() {
 		compare_brokers transactions
 		;;
 	bench/moves) ## compare the latency of a producer with and without moves (ARGS="-copy-rate BYTES")
-		TAGS= verbose 20m TestProduceLatencyDuringMoves ./test/moves -latency
+		TAGS= verbose 20m TestProduceLatencyDuringMoves ./test/e2e/moves -latency
 		;;
 	bench/metadata) ## run Kafka's own metadata code and Skiff's side by side (ROUNDS=3; needs a JDK and mvn)
 		test/bench/metadata-vs-kafka.sh "${ROUNDS:-3}"
@@ -196,7 +196,7 @@ suite() {
 		TMPDIR=/dev/shm SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestConsoleOfALargeClusterIsQuickAndCheap ./test/e2e
 		;;
 	bench/tls) ## compare the CPU time of the servers for each GB, with and without TLS
-		go test -run '^$' -bench TLSOverhead -benchtime 5x ./test/security
+		go test -run '^$' -bench TLSOverhead -benchtime 5x ./test/e2e/security
 		;;
 	long/ | bench/) list "${1%/}" ;;
 	*)
@@ -303,7 +303,7 @@ selected() {
 }
 
 # These packages only compute, and no test of theirs has a real timeout. So CI can run them at the lowest priority.
-computing_suites=(./test/sim ./test/sim/balancing ./test/records ./test/transactions ./test/rules)
+computing_suites=(./test/sim ./test/sim/balancing ./test/harness/records ./test/faults/transactions ./test/rules)
 computing_packages=(./brokerd/brokerdtest ./brokerd/recordbatch ./fsm ./quorum/active ./quorum/controller)
 
 computing() {

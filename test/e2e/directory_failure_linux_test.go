@@ -22,7 +22,7 @@ import (
 
 	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
-	"github.com/skiffmq/skiff/test/records"
+	"github.com/skiffmq/skiff/test/harness/records"
 )
 
 // diskBytes is the size of the disk that fails.

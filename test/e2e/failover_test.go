@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/test/harness"
-	"github.com/skiffmq/skiff/test/records"
+	"github.com/skiffmq/skiff/test/harness/records"
 )
 
 // failoverSpan is the shortest time that the producer runs.

@@ -25,7 +25,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	quorumclient "github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/test/harness"
-	"github.com/skiffmq/skiff/test/records"
+	"github.com/skiffmq/skiff/test/harness/records"
 )
 
 var fullXFS = flag.Bool("full.xfs", false, "fill XFS disks of 300 MiB instead of ext4 disks of 64 MiB")

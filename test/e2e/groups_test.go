@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/test/harness"
-	"github.com/skiffmq/skiff/test/records"
+	"github.com/skiffmq/skiff/test/harness/records"
 )
 
 // groupMembers is how many consumers share a topic of four partitions.

@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
-	"github.com/skiffmq/skiff/test/records"
+	"github.com/skiffmq/skiff/test/harness/records"
 )
 
 const (

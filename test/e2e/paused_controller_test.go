@@ -21,7 +21,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/test/bench/measure"
 	"github.com/skiffmq/skiff/test/harness"
-	"github.com/skiffmq/skiff/test/records"
+	"github.com/skiffmq/skiff/test/harness/records"
 )
 
 // Numbers of requests around the pause of the controller.

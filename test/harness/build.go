@@ -92,7 +92,7 @@ func NextBinary(t testing.TB) string {
 	return path
 }
 
-var nextBinary = sync.OnceValues(func() (string, error) { return compile("./test/nextlevel", "skiff-next") })
+var nextBinary = sync.OnceValues(func() (string, error) { return compile("./test/harness/nextlevel", "skiff-next") })
 
 // InstalledClients returns the directory of the "java" or "python" client libraries. It is empty unless `make ci` or
 // `make long SUITE=clients` has installed them.

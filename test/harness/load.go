@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/test/records"
+	"github.com/skiffmq/skiff/test/harness/records"
 )
 
 const (
