@@ -29,10 +29,10 @@ func TestApiVersionsListsTheTable(t *testing.T) {
 	})
 }
 
-// documentedVersions reads the table of docs/use/protocol.md.
+// documentedVersions reads the table of docs/reference/protocol.md.
 func documentedVersions(t *testing.T) map[int16]wire.VersionRange {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/use/protocol.md")
+	text, err := os.ReadFile("../../docs/reference/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,18 +54,18 @@ func documentedVersions(t *testing.T) map[int16]wire.VersionRange {
 	return table
 }
 
-// checkDocumented compares the advertised versions with docs/use/protocol.md.
+// checkDocumented compares the advertised versions with docs/reference/protocol.md.
 func checkDocumented(t *testing.T, got []kmsg.ApiVersionsResponseApiKey) {
 	t.Helper()
 	want := documentedVersions(t)
 	for _, k := range got {
 		if w, ok := want[k.ApiKey]; !ok || k.MinVersion != w.Min || k.MaxVersion != w.Max {
-			t.Errorf("%s: %d to %d, docs/use/protocol.md has %v", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, w)
+			t.Errorf("%s: %d to %d, docs/reference/protocol.md has %v", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, w)
 		}
 		delete(want, k.ApiKey)
 	}
 	for key := range want {
-		t.Errorf("%s is in docs/use/protocol.md and not offered", kmsg.NameForKey(key))
+		t.Errorf("%s is in docs/reference/protocol.md and not offered", kmsg.NameForKey(key))
 	}
 }
 

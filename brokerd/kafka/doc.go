@@ -15,8 +15,8 @@
 // # Adding an API
 //
 // Create a file named after the API key, with a comment that states the supported versions. Add its api variable to
-// allAPIs and a row to docs/use/protocol.md. Give it a guard (guard.go), and a probe in test/compat/conformance. Record
-// differences from Kafka in docs/use/divergence.md.
+// allAPIs and a row to docs/reference/protocol.md. Give it a guard (guard.go), and a probe in test/compat/conformance. Record
+// differences from Kafka in docs/reference/divergence.md.
 //
 // # Untrusted input
 //

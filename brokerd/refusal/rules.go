@@ -65,7 +65,7 @@ func addLimits(add func(rule, ...string)) {
 	add(rule{fix: "raise the quota of that entity, or the default that applies to it, with `skiff quota set`, or reduce the client's load", command: "skiff quota list"}, "client throttled", "THROTTLING_QUOTA_EXCEEDED")
 	add(rule{fix: "send smaller requests; socket.request.max.bytes limits Produce, and other requests also have a fixed limit"}, "connection closed: bad frame size")
 	add(rule{fix: "correct what the error names, in the client's credentials and truststore or in the listener's settings"}, "authentication failed")
-	add(rule{fix: "use a client version and a feature that docs/use/protocol.md lists"}, "connection closed: API or version is not supported")
+	add(rule{fix: "use a client version and a feature that docs/reference/protocol.md lists"}, "connection closed: API or version is not supported")
 	add(rule{level: problem, fix: "stop the clients with the most or the largest members, or " + moreMemory, command: "skiff group list"},
 		"group request rejected: members use too much memory")
 	add(rule{level: problem, fix: "use fewer transactional ids, or " + moreMemory, command: "skiff txn list"},

@@ -37,7 +37,7 @@ func listOf[T any](n int, item func(name string) T) []T {
 	return list
 }
 
-// largestRequests returns requests at the limits of a broker with runtimeBytes; docs/use/divergence.md has those limits.
+// largestRequests returns requests at the limits of a broker with runtimeBytes; docs/reference/divergence.md has those limits.
 func largestRequests() []kmsg.Request {
 	requestBytes := int(brokerd.BudgetsFor(runtimeBytes).Requests)
 	smallBytes := requestBytes / 32

@@ -224,7 +224,7 @@ func TestIndexesListEveryPage(t *testing.T) {
 		t.Fatalf("got %q, want the page without a link", got)
 	}
 	for dir, patterns := range map[string][]string{
-		root + "/docs": {"*/*.md", "*/*.yml", "*/*.json", "*/formats/*.md", "*/adr/README.md"},
+		root + "/docs": {"*/*.md", "*/formats/*.md", "*/adr/README.md"},
 		adrDir:         {"0*.md"},
 	} {
 		for _, pattern := range patterns {

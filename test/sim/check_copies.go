@@ -14,7 +14,7 @@ import (
 // This file checks I24: an acknowledged record is never removed from the last replica that has it.
 //
 // Unlike I17, it still applies after all in-sync replicas have lost data. An election or a reassignment may give up a
-// record only in the cases that docs/operate/operations.md names under "After a power failure". The replica that cuts off the
+// record only in the cases that docs/operate/troubleshooting.md names under "After a power failure". The replica that cuts off the
 // last copy must then keep it in stray/.
 
 // reportWait is how long an election must wait for the log of an active broker.

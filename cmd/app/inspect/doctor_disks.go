@@ -69,7 +69,7 @@ func (b *probedBroker) damageFix(img *fsm.Image, topic string, n int32) string {
 	if t, ok := img.TopicByName(topic); ok {
 		p, _ = img.Partition(fsm.PartitionID{Topic: t.ID(), Partition: n})
 	}
-	way := `restore the segment from a backup (see "Repair a replica" in docs/operate/operations.md)`
+	way := `restore the segment from a backup (see "Repair a replica" in docs/operate/troubleshooting.md)`
 	if !fsm.IsInternalTopic(topic) && topicconfig.Of(img, nil, topic).Delete {
 		way += fmt.Sprintf(", or run `skiff topic trim %s --partition %d --before OFFSET` with the first offset behind the damage that a consumer can read. "+
 			"That permanently deletes ALL records of the partition before OFFSET, also the undamaged ones", topic, n)

@@ -51,7 +51,7 @@ func TestEveryRightHasTheSameEffectAsInKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	faults, excused := compareAccess(ours, kafkas, excusedFields(readFile(t, "../../../docs/use/divergence.md")))
+	faults, excused := compareAccess(ours, kafkas, excusedFields(readFile(t, "../../../docs/reference/divergence.md")))
 	for _, fault := range faults {
 		t.Error(fault)
 	}
@@ -105,7 +105,7 @@ func compareAccess(ours, kafkas Responses, excuses map[string][]string) (faults 
 		}
 	}
 	for probe := range unused {
-		faults = append(faults, fmt.Sprintf("docs/use/divergence.md lists a difference for %q that does not occur", probe))
+		faults = append(faults, fmt.Sprintf("docs/reference/divergence.md lists a difference for %q that does not occur", probe))
 	}
 	return faults, excused
 }

@@ -22,7 +22,7 @@ var record = flag.String("record", "", "bootstrap server of the Kafka cluster to
 
 const (
 	goldenFile     = "testdata/kafka-4.4.0.json"
-	divergenceFile = "../../../docs/use/divergence.md"
+	divergenceFile = "../../../docs/reference/divergence.md"
 	patience       = 4 * time.Minute
 )
 
@@ -84,7 +84,7 @@ func readGolden(t *testing.T) map[string]conformance.Answer {
 	return answers
 }
 
-// divergences returns the steps that docs/use/divergence.md lists as different, in lines of the form `* "step": reason`.
+// divergences returns the steps that docs/reference/divergence.md lists as different, in lines of the form `* "step": reason`.
 func divergences(t *testing.T) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile(divergenceFile)
@@ -116,11 +116,11 @@ func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, re
 			faults = append(faults, fmt.Sprintf("%q: Kafka answered (version %d)\n  %s\nwe (version %d)\n  %s",
 				our.Name, kafka.Version, text(kafka.Answer), our.Version, text(our.Answer)))
 		case same && explained:
-			faults = append(faults, fmt.Sprintf("%q: docs/use/divergence.md lists a difference, but the responses are equal", our.Name))
+			faults = append(faults, fmt.Sprintf("%q: docs/reference/divergence.md lists a difference, but the responses are equal", our.Name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(unused)) {
-		faults = append(faults, fmt.Sprintf("%q: docs/use/divergence.md lists a step that does not exist", name))
+		faults = append(faults, fmt.Sprintf("%q: docs/reference/divergence.md lists a step that does not exist", name))
 	}
 	return faults
 }

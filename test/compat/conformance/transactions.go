@@ -56,7 +56,7 @@ func (p *producer) step(name string, broker int32, request func(id func(string) 
 			}
 		case *kmsg.ProduceResponse:
 			result := &r.Topics[0].Partitions[0]
-			result.ErrorMessage, result.LogStartOffset, result.LogAppendTime = nil, 0, 0 // see docs/use/divergence.md
+			result.ErrorMessage, result.LogStartOffset, result.LogAppendTime = nil, 0, 0 // see docs/reference/divergence.md
 		case *kmsg.WriteTxnMarkersResponse:
 			r.Markers[0].ProducerID -= p.id
 		case *kmsg.FetchResponse:

@@ -14,7 +14,7 @@ type kind string
 
 const (
 	missing  kind = "missing" // a feature that Skiff does not have
-	differs  kind = "differs" // a row of docs/use/divergence.md, named by its first cell
+	differs  kind = "differs" // a row of docs/reference/divergence.md, named by its first cell
 	needsJVM kind = "jvm"     // the test uses the memory, the files or the plugins of Kafka's own servers
 )
 

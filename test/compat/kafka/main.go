@@ -1,5 +1,5 @@
 // Command kafka runs Apache Kafka's own integration tests against real processes of Skiff, and compares the results
-// with known-failures.txt. Run it with `make long SUITE=kafka`; docs/use/kafka-tests.md describes it.
+// with known-failures.txt. Run it with `make long SUITE=kafka`; docs/reference/kafka-tests.md describes it.
 //
 // The tests come compiled from Maven, and are not changed. The Java code in shim replaces the servers that they start.
 // This command decides which tests run, and whether their results are the expected ones.
@@ -23,9 +23,9 @@ import (
 const (
 	sourceDir      = "test/compat/kafka"
 	listPath       = sourceDir + "/known-failures.txt"
-	divergencePath = "docs/use/divergence.md"
-	protocolPath   = "docs/use/protocol.md"
-	pagePath       = "docs/use/kafka-tests.md"
+	divergencePath = "docs/reference/divergence.md"
+	protocolPath   = "docs/reference/protocol.md"
+	pagePath       = "docs/reference/kafka-tests.md"
 )
 
 type options struct {

@@ -19,7 +19,7 @@ import (
 // startInterval spreads the starts of JVMs. Each needs a core for seconds, and could make running tests time out.
 const startInterval = 2 * time.Second
 
-// apiRow matches a row of docs/use/protocol.md, with the API key and the newest version.
+// apiRow matches a row of docs/reference/protocol.md, with the API key and the newest version.
 var apiRow = regexp.MustCompile(`(?m)^\| (\d+) \| \w+ \| (?:\d+ to )?(\d+) \|`)
 
 // pool runs tests in JVMs of shim/Runner.java. It reuses them, because a JVM needs seconds to load Kafka's classes.

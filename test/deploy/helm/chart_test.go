@@ -73,7 +73,7 @@ func TestConfigReachesTheNodesUnchanged(t *testing.T) {
 }
 
 func TestAlertsAreThoseOfTheDocuments(t *testing.T) {
-	file, err := os.ReadFile("../../../docs/operate/alerts.yml")
+	file, err := os.ReadFile("../../../packaging/helm/skiff/files/alerts.yml")
 	if err != nil {
 		t.Fatal(err)
 	}

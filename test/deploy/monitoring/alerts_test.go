@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli"
 )
 
-const alertsFile = "../../../docs/operate/alerts.yml"
+const alertsFile = "../../../packaging/helm/skiff/files/alerts.yml"
 
 type rule struct {
 	Alert, Expr string

@@ -18,7 +18,7 @@ import (
 	"github.com/skiffmq/skiff/internal/pagetest"
 )
 
-const dashboardFile = "../../../docs/operate/dashboard.json"
+const dashboardFile = "../../../packaging/helm/skiff/files/dashboard.json"
 
 // row answers one question with numbers, and with charts below them. Each kind fills whole lines.
 type row struct {

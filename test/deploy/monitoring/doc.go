@@ -1,5 +1,5 @@
-// Package monitoring tests the dashboard and the alerts of docs/operate with Prometheus, promtool and a real cluster.
+// Package monitoring tests the dashboard and the alerts of the Helm chart with Prometheus, promtool and a real cluster.
 //
 // The source of the dashboard is in dashboard_test.go, so that Grafana's SDK is not part of any binary. `make generate`
-// writes docs/operate/dashboard.json from it.
+// writes packaging/helm/skiff/files/dashboard.json from it.
 package monitoring

@@ -31,7 +31,8 @@ const kafkaToolSection = "Use Kafka's quorum tool"
 // TestOperationsPage creates the situations of the pageFiles and follows the pages. The scenarios mostly wait for
 // timers, so all run at once, each on its own cluster.
 func TestOperationsPage(t *testing.T) {
-	p := newPage(harness.ReadBlocks(t, pageFiles...))
+	manifests := harness.InChapter(t, guides+"kubernetes.md", manifestsChapter)
+	p := newPage(append(harness.ReadBlocks(t, pageFiles...), manifests...))
 	scenarios := map[string]func(*operator){
 		"brokers": (*operator).manageBrokers, "voters": (*operator).changeVoters, "disks": (*operator).loseDisks,
 		"kubernetes": (*operator).joinAndMove, "kafka": (*operator).useKafkaRequests,
@@ -250,14 +251,14 @@ func (o *operator) joinAndMove() {
 	o.quorumSettings = []string{"controller.quorum.auto.join.enable=true", "refusal.stay=true"}
 	o.addQuorum()
 	o.expect(o.run("skiff quorum apply --no-init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093 # exit code 78"), "--no-init forbids")
-	o.follow("Kubernetes")
+	o.follow(manifestsChapter)
 	o.awaitVoters("c1", "c2", "c3")
 	o.loseDisk("c2")
 	wiped := time.Now()
 	o.start("c2")
 	o.awaitVoters("c1", "c2", "c3")
 	o.t.Logf("the wiped node votes again after %s", time.Since(wiped).Round(100*time.Millisecond))
-	o.follow("Kubernetes")
+	o.follow(manifestsChapter)
 
 	o.moveQuorum()
 	for _, name := range o.bootstrap {

@@ -18,10 +18,17 @@ import (
 )
 
 // pageFiles hold the commands that TestOperationsPage runs.
-var pageFiles = []string{"../../../docs/operate/operations.md", "../../../docs/operate/upgrade.md", "../../../docs/operate/recovery.md"}
+var pageFiles = []string{
+	guides + "operations.md", guides + "troubleshooting.md", guides + "upgrade.md", guides + "recovery.md",
+}
 
-// restoreChapter is the part of recovery.md that TestRunbook in test/e2e/restore runs.
-const restoreChapter = "Restore a snapshot"
+const (
+	guides = "../../../docs/operate/"
+	// restoreChapter is the part of recovery.md that TestRunbook in test/e2e/restore runs.
+	restoreChapter = "Restore a snapshot"
+	// manifestsChapter is the part of kubernetes.md that needs no Kubernetes, so TestOperationsPage runs it too.
+	manifestsChapter = "Your own manifests"
+)
 
 var (
 	exampleAddress = regexp.MustCompile(`(\w+)\.example:909\d`)

@@ -95,7 +95,7 @@ func withCluster(t *testing.T, brokers int, test func(*testing.T, shell, *broker
 	})
 }
 
-// The formats in testdata follow Kafka 4.4.0, except as docs/use/image-programs.md lists.
+// The formats in testdata follow Kafka 4.4.0, except as docs/reference/image-programs.md lists.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {

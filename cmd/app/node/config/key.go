@@ -66,7 +66,7 @@ const (
 // secretFileSuffix is appended to a secret key to read its value from a file: delegation.token.secret.key.file.
 const secretFileSuffix = ".file"
 
-// keys lists all config keys in print order. Defaults are Kafka's, except where docs/use/divergence.md notes a difference.
+// keys lists all config keys in print order. Defaults are Kafka's, except where docs/reference/divergence.md notes a difference.
 var keys = []Key{
 	{Name: "node.id", aliases: []string{"broker.id"}, kind: integer(0, maxInt32), roles: roleBoth, Doc: "Id of this node. Use a different id for every broker and quorum node."},
 	{Name: "process.roles", kind: rolesOf, roles: roleBoth, Doc: "Role of this process. If set, it must be controller for quorumd and broker for brokerd."},

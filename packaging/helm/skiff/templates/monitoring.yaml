@@ -32,7 +32,6 @@ spec:
         serverName: {{ include "skiff.host" (list $ $role) }}
       {{- end }}
 {{- end }}
-{{- /* Both files are symbolic links into docs/operate. `helm package` replaces them with their content. */}}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -40,7 +39,7 @@ metadata:
   {{- include "skiff.monitorMetadata" (list . "alerts") | nindent 2 }}
 spec:
   groups:
-    {{- (.Files.Get "files/alerts.yml" | fromYaml).groups | required "files/alerts.yml has no rules; check out the repository with symbolic links" | toYaml | nindent 4 }}
+    {{- (.Files.Get "files/alerts.yml" | fromYaml).groups | toYaml | nindent 4 }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -1,4 +1,4 @@
-# The cases for docs/operate/alerts.yml. alerts_test.go turns them into the input of `promtool test rules`.
+# The cases for packaging/helm/skiff/files/alerts.yml. alerts_test.go turns them into the input of `promtool test rules`.
 #
 # A series has one value per minute, in promtool's notation, and a single number is a constant. Each series also gets the
 # labels cluster and instance. A case replaces some series of the healthy cluster. No alert may fire up to the minute
