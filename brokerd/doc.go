@@ -12,5 +12,6 @@
 //     session.
 //
 // No replica is touched until the image contains the registration of this process. Its incarnation id is new, so that
-// record proves that the image is not left over from an earlier run (I22, ADR 0018).
+// record proves that the image is not left over from an earlier run (I22,
+// docs/internals/design/metadata.md#local-copies).
 package brokerd

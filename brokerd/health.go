@@ -30,7 +30,8 @@ const (
 	healthTextBytesMax = 400
 )
 
-// reportHealth sends the health report to all quorum nodes until ctx is done (ADR 0087).
+// reportHealth sends the health report to all quorum nodes until ctx is done
+// (docs/internals/design/tools.md#health-reports).
 func (b *Broker) reportHealth(ctx context.Context) {
 	var progress catchUp
 	for begun := time.Now(); sleep.For(ctx, healthPause); begun = time.Now() {

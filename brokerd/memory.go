@@ -2,8 +2,8 @@ package brokerd
 
 import "github.com/skiffmq/skiff/brokerd/partlog"
 
-// Budgets limits the bytes that each large consumer of memory may hold (ADR 0043). When a budget is exhausted, clients
-// wait or retry, so that the broker does not run out of memory.
+// Budgets limits the bytes that each large consumer of memory may hold (docs/internals/design/limits.md#memory). When a
+// budget is exhausted, clients wait or retry, so that the broker does not run out of memory.
 type Budgets struct {
 	// Requests limits the requests that are being read or handled.
 	Requests int64

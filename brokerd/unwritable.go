@@ -58,7 +58,7 @@ type diskFaults struct {
 	awaitedSince time.Time
 }
 
-// unwritable returns the directories that the next heartbeat reports as full or hung (ADR 0086). It waits for no disk.
+// unwritable returns the directories that the next heartbeat reports as full or hung. It waits for no disk.
 func (b *Broker) unwritable() (directories [][]byte, hung bool) {
 	f, now, dirs := &b.diskFaults, time.Now(), b.replicas.Directories()
 	if f.full == nil {

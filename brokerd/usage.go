@@ -22,7 +22,7 @@ const (
 	removedReplica = -1
 )
 
-// usageReporter sends the free space and the replica sizes to the active controller (ADR 0128). One goroutine owns it.
+// usageReporter sends the free space and the replica sizes to the active controller. One goroutine owns it.
 type usageReporter struct {
 	nodeID int32
 	send   func(context.Context, *controllerv1.ReportUsageRequest) (*controllerv1.ReportUsageResponse, error)

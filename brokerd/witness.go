@@ -71,7 +71,7 @@ func (w *witness) position(img *fsm.Image) *quorumv1.BrokerPosition {
 }
 
 // reportPositions sends the broker's position to all quorum nodes while it has no active controller. The first report
-// goes out at startup, because a restarted quorum waits for it (ADR 0075).
+// goes out at startup, because a restarted quorum waits for it (docs/internals/design/recovery.md#rollback).
 func (b *Broker) reportPositions(ctx context.Context) {
 	for next := time.Now(); sleep.For(ctx, time.Until(next)); {
 		if wait := b.witness.untilDue(); wait > 0 {

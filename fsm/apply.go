@@ -119,8 +119,9 @@ func checkAndFold(img *Image, e Entry, check func(*Image, Entry, bool) *Mismatch
 
 // FoldBatches folds batches that have not been proposed yet, so it skips the guard. It rejects a claim record.
 //
-// The active controller folds every decision before it proposes it (ADR 0004). A bug in a decision then fails one
-// request. If the batch reached the log instead, it would freeze every node, again at every restart.
+// The active controller folds every decision before it proposes it (docs/internals/design/metadata.md#fold-first). A
+// bug in a decision then fails one request. If the batch reached the log instead, it would freeze every node, again at
+// every restart.
 func FoldBatches(img *Image, batches []*metadatav1.Batch, controllerEpoch int64) (*Image, *Delta, error) {
 	f, err := foldDecided(img, batches, controllerEpoch)
 	if err != nil {
@@ -159,7 +160,7 @@ func foldDecided(img *Image, batches []*metadatav1.Batch, controllerEpoch int64)
 //
 // Raft alone does not guarantee this. Suppose that node A decides in term 5, pauses, and is elected again in term 7
 // after node B has made changes in term 6. Raft will commit A's old proposal in term 7. The envelope still has the old
-// epoch and offsets, so every node drops it (ADR 0003).
+// epoch and offsets, so every node drops it (docs/internals/design/metadata.md#the-guard).
 //
 // A claim is proposed before its node knows the end of the log, so only its cluster and lineage are checked.
 //

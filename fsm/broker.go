@@ -59,7 +59,7 @@ type Feature struct {
 type Broker struct {
 	// ID is the broker's node id.
 	ID int32
-	// Epoch is the metadata offset of this incarnation's RegisterBroker record (ADR 0013). So it is unique, and a
+	// Epoch is the metadata offset of this incarnation's RegisterBroker record. So it is unique, and a
 	// broker that has applied this offset has caught up with its own registration.
 	Epoch int64
 	// IncarnationID is new for each start of the process.
@@ -79,11 +79,11 @@ type Broker struct {
 	Directories []UUID
 	// CordonedDirectories get no new replicas (KIP-1066). Invariant: a duplicate-free subset of Directories.
 	CordonedDirectories []UUID
-	// UnwritableDirectories are full or hang (ADR 0086). Invariant: a duplicate-free subset of Directories.
+	// UnwritableDirectories are full or hang. Invariant: a duplicate-free subset of Directories.
 	UnwritableDirectories []UUID
 	// DiskHung is true if the cause is a hung disk. The broker may then be unable to apply metadata or to serve reads.
 	DiskHung bool
-	// Hold is set by an operator to drain or fence the broker, and survives broker restarts (ADR 0034). Invariant:
+	// Hold is set by an operator to drain or fence the broker, and survives broker restarts. Invariant:
 	// BROKER_HOLD_FENCED implies Fenced.
 	Hold metadatav1.BrokerHold
 }

@@ -12,7 +12,7 @@ import (
 // MaxDenials bounds the denied certificates of a cluster (I20).
 const MaxDenials = 10_000
 
-// Denial makes all nodes refuse the certificates with one name (ADR 0079). Denials can be compared with ==.
+// Denial makes all nodes refuse the certificates with one name. Denials can be compared with ==.
 type Denial struct {
 	// Name is a node name, a principal or the fingerprint of a key. The fold does not parse it.
 	Name string

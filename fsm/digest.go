@@ -153,7 +153,7 @@ func (c canonical) sum() sum {
 }
 
 // fastSum is ten times faster than sum. That matters when a broker fails and many partitions change at once. It is not
-// for objects with secrets, because digests are public (ADR 0040).
+// for objects with secrets, because digests are public.
 func (c canonical) fastSum() sum {
 	h := xxh3.Hash128(c)
 	return sum{hi: h.Hi, lo: h.Lo}

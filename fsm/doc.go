@@ -11,13 +11,13 @@
 //
 // A record says "the leader of foo-0 is broker 2", not "elect a leader". The controller makes every choice once, and
 // this package only stores the result. If the log held commands instead, a build with different placement or election
-// logic would compute a different image from the same log (ADR 0001).
+// logic would compute a different image from the same log (docs/internals/design/metadata.md#facts).
 //
 // # Images are immutable
 //
 // Nothing that is reachable from a returned *Image is ever modified. A reader loads the pointer once and has a
-// consistent view without a lock. Consecutive images share all unchanged data, so keeping an old one is cheap (ADR
-// 0005).
+// consistent view without a lock. Consecutive images share all unchanged data, so keeping an old one is cheap
+// (docs/internals/design/metadata.md#images).
 //
 // # The package is pure
 //

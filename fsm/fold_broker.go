@@ -165,7 +165,7 @@ func (f *fold) controllerRegistered(r *metadatav1.ControllerRegistered) error {
 
 // controllerClaimed opens a claim. The guard does not check the epoch of a claim, so I6 is checked here.
 //
-// An equal epoch is allowed, because a leader can claim again within its term (ADR 0022). The claim offset still
+// An equal epoch is allowed, because a leader can claim again within its term. The claim offset still
 // changes, so the guard drops any entry of the previous claim that comes later.
 func (f *fold) controllerClaimed(r *metadatav1.ControllerClaimed) error {
 	if !f.claimAllowed {

@@ -23,7 +23,7 @@ import (
 //	name --names--> topic id --topics--> *Topic --chunks[i/64]--> *chunk --slots[i%64]--> slot
 //
 // A change copies the path from the root of topics to its chunk, and shares the rest. Mutable maps under a mutex were
-// rejected: readers would either block the fold or see half of an entry (ADR 0005).
+// rejected: readers would either block the fold or see half of an entry (docs/internals/design/metadata.md#images).
 type Image struct {
 	guard
 	brokers     *immutable.SortedMap[int32, *Broker]

@@ -12,7 +12,7 @@ import (
 
 // The derived indexes (I11) serve queries such as "which partitions does broker 2 lead?". They store only a count for
 // each topic, and a query scans the topics with a nonzero count. An index entry for each partition would need more
-// memory than the 28 bytes of the partition itself (ADR 0005).
+// memory than the 28 bytes of the partition itself.
 
 // hosted counts the replicas and leaders of one topic on one broker.
 type hosted struct {

@@ -15,7 +15,7 @@ const FirstLevel int32 = 4
 // These are variables only so that package leveltest can make up a next level. No released program changes them.
 var (
 	// NewestLevel is the highest level that this build reads. It writes nothing above the level of its cluster, so two
-	// builds can share a cluster until an operator raises the level (ADR 0057).
+	// builds can share a cluster until an operator raises the level (docs/internals/design/metadata.md#levels).
 	NewestLevel = FirstLevel
 	// AddedAtLevel has the level of each field and enum value that [FirstLevel] does not have. A record kind is a field of
 	// Record. The fields of a new message need no entry, because the field that contains the message has one.

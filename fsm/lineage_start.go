@@ -17,7 +17,7 @@ const VoidEpoch int64 = -1
 // expected to use.
 //
 // The steps are multiplied by the increase of the lineage number. If the same snapshot is restored twice, the second
-// restore gets a higher number and so also skips the values of the first (ADR 0026).
+// restore gets a higher number and so also skips the values of the first (docs/internals/design/recovery.md#lineages).
 const (
 	// lineageOffsets is the number of metadata offsets that belong to each lineage number.
 	lineageOffsets = 1 << 44
@@ -45,7 +45,7 @@ type LineageParams struct {
 	// KnownEpoch is the greatest controller epoch that a witness shows, 0 for none.
 	KnownEpoch int64
 	// Replaced lists other lineages that the new one supersedes, such as an earlier restore of the same snapshot. They
-	// become ancestors, so that their brokers follow without `skiff broker adopt` (ADR 0039).
+	// become ancestors, so that their brokers follow without `skiff broker adopt`.
 	Replaced []Ancestor
 }
 
@@ -164,7 +164,7 @@ func (l Lineage) contains(u UUID) bool {
 
 // voided returns a fenced copy of the registration with VoidEpoch.
 //
-// The broker keeps its hold, so a restore does not end a drain or an operator's fencing (ADR 0034).
+// The broker keeps its hold, so a restore does not end a drain or an operator's fencing.
 func (b *Broker) voided() *Broker {
 	c := *b
 	c.Epoch = VoidEpoch

@@ -38,7 +38,7 @@ type MarkKey struct {
 // OfPartition reports whether the mark is about a partition.
 func (k MarkKey) OfPartition() bool { return k.Kind == MarkMoved || k.Kind == MarkVacated }
 
-// Mark is a fact that the balancer needs after a failover (ADR 0126). Marks can be compared with ==.
+// Mark is a fact that the balancer needs after a failover. Marks can be compared with ==.
 type Mark struct {
 	MarkKey
 	// TimeMs is when the mark was set. The record of a mark with time 0 deletes it.

@@ -134,7 +134,8 @@ func (p *Partition) UnderReplicated() bool {
 }
 
 // RequiredISR returns how many in-sync replicas a write with acks=all needs. That is min.insync.replicas, capped at the
-// number of replicas (KIP-966). Those that a reassignment adds do not count, so that it cannot block writes (ADR 0136).
+// number of replicas (KIP-966). Those that a reassignment adds do not count, so that it cannot block writes
+// (docs/internals/design/replication.md#required-isr).
 func (p *Partition) RequiredISR(minISR int) int {
 	return max(1, min(minISR, len(p.Replicas)-len(p.Adding)))
 }

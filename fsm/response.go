@@ -24,7 +24,8 @@ const (
 //
 // Stored responses make retries safe across a failover. For example, a controller commits a CreateTopics and crashes
 // before it responds. The next controller finds the request id here and returns the original success instead of
-// TOPIC_ALREADY_EXISTS. A cache in the controller's memory would be lost at exactly that moment (ADR 0029).
+// TOPIC_ALREADY_EXISTS. A cache in the controller's memory would be lost at exactly that moment
+// (docs/internals/design/metadata.md#retries).
 type StoredResponse struct {
 	// RequestID and Kind identify the request.
 	RequestID UUID

@@ -15,7 +15,7 @@ const topicMapWidth = 32
 // modified in place after that. An entry that changes half of all topics therefore copies each node once. A copy of the
 // map is stable only after its edition has finished writing.
 //
-// Two libraries were rejected (ADR 0005). The maps of benbjohnson/immutable copy a path for every single change. Copy
+// Two libraries were rejected. The maps of benbjohnson/immutable copy a path for every single change. Copy
 // in tidwall/btree writes to the original tree, so goroutines could not copy a published image concurrently.
 //
 // In this diagram, each node shows its edition. Edition 2 has changed an id in leaf B:

@@ -14,7 +14,7 @@ const MaxQuorumVoters = 1024
 // QuorumVoter is the target for one node id: the data directory that must vote under it. It is immutable.
 //
 // It does not say who votes now. Only Raft's configuration does, and the active controller changes that configuration
-// until it matches. A node id without a QuorumVoter keeps its current voter (ADR 0059).
+// until it matches. A node id without a QuorumVoter keeps its current voter.
 type QuorumVoter struct {
 	// ID is the node id.
 	ID int32

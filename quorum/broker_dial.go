@@ -11,7 +11,7 @@ import (
 
 var errLinkLocal = errors.New("link-local addresses are not probed")
 
-// dialBroker connects to a broker's listener to probe whether it is alive (ADR 0021). It refuses link-local addresses,
+// dialBroker connects to a broker's listener to probe whether it is alive. It refuses link-local addresses,
 // because any client of the quorum port can register an address. In a cloud, 169.254.169.254 hands out the machine's
 // credentials.
 func (c Config) dialBroker(ctx context.Context, address string) (net.Conn, error) {

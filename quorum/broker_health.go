@@ -20,7 +20,7 @@ import (
 // with few rights could then block backups.
 const readsMax = 16
 
-// healthService implements the HealthService (ADR 0087).
+// healthService implements the HealthService.
 type healthService struct {
 	quorumv1.UnimplementedHealthServiceServer
 	image     func() *fsm.Image

@@ -8,7 +8,7 @@
 //
 // # Files
 //
-// member.go creates the parts and connects them. Each part owns its state, and lists what it uses (ADR 0100). The name
+// member.go creates the parts and connects them. Each part owns its state, and lists what it uses. The name
 // of a file begins with its subject:
 //
 //	node, config           the Node, its settings and Raft's; service and server are its gRPC side

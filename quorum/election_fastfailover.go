@@ -107,7 +107,8 @@ type fastFailoverConfig struct {
 	leaderLocated func()
 }
 
-// fastFailover starts an election as soon as the leader's process has exited (ADR 0019).
+// fastFailover starts an election as soon as the leader's process has exited
+// (docs/internals/design/raft.md#fast-failover).
 //
 // When a process dies, the kernel closes its connections and refuses new ones. A follower sees both within
 // milliseconds, whereas Raft's timeout takes about a second. It then campaigns as if the leader had transferred

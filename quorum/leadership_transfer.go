@@ -23,7 +23,7 @@ import (
 // and if the leader steps down at that moment, the transfer stays in progress forever (hashicorp/raft#696).
 //
 // So this node always names the target, checks it first, and tries once. If the transfer gets stuck anyway, the process
-// exits, because only a restart resets that state. See ADR 0045.
+// exits, because only a restart resets that state. See docs/internals/design/raft.md#transfers.
 
 // transferGrace is how long a transfer may take beyond the two election timeouts that Raft allows it.
 const transferGrace = 3 * time.Second

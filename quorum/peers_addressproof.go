@@ -20,7 +20,7 @@ import (
 // authenticate returns nil if a response from address, which claims to come from who, may stop this node.
 //
 // Without TLS, any client of the quorum port can register its own address for a stopped member. So unless an operator
-// gave the address, the member must sign it with its directory key (ADR 0076).
+// gave the address, the member must sign it with its directory key (docs/internals/design/voters.md#address-proofs).
 func (p *peers) authenticate(who transport.PeerID, address string) error {
 	if p.book.IsGiven(address) || p.cfg.TLS != nil && !p.cfg.TLS.Optional() {
 		return nil

@@ -19,7 +19,7 @@ import (
 
 // Raft does not inform a node that it was removed, and cannot distinguish two copies of one directory. In both cases
 // the process hears from no leader, so it tries to register. The active controller then responds with an exclusion,
-// and the process exits (ADR 0061).
+// and the process exits (docs/internals/design/voters.md#registration).
 
 // belongs reports whether a directory is in the latest configuration, or is about to be added.
 func (r *registry) belongs(who transport.PeerID) bool {

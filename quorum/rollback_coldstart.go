@@ -28,7 +28,8 @@ func (r *rollback) isColdStart() bool {
 }
 
 // awaitBrokerPositions delays the leader of term until the brokers have reported their positions. The disks may have
-// been rolled back while the quorum was down, and even the claim would then reuse a metadata offset (ADR 0075).
+// been rolled back while the quorum was down, and even the claim would then reuse a metadata offset
+// (docs/internals/design/recovery.md#rollback).
 func (r *rollback) awaitBrokerPositions(term uint64) {
 	if r.raftBarrier() != nil { // until the log is applied, the image lacks the latest brokers
 		return

@@ -60,7 +60,7 @@ func (s *successor) storedOffset(img *fsm.Image) int64 {
 // Because that is permanent, the report must come from an address that an operator gave. Any client of the quorum port
 // can register a false address in the metadata. But a recovery may run on a learner, or on a voter that has moved, and
 // this node must not help to elect a second controller. So a report from an address that a member proves stops the
-// process, and leaves the directory unmarked (ADR 0076).
+// process, and leaves the directory unmarked.
 func (s *successor) supersede(by transport.Successor) {
 	if err := s.authenticateSuccessor(by); err != nil {
 		if suppressed, due := s.logLimit.Allow("successor"); due {

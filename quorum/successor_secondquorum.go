@@ -17,7 +17,8 @@ import (
 // that majority meets its successor. It must not stop, because it has the newer metadata and probably most brokers.
 //
 // So a node that has a leader at that moment keeps running. It records the decision on disk and alerts its peers.
-// Otherwise the next election or restart, in which no node has a leader, would stop the quorum after all (ADR 0064).
+// Otherwise the next election or restart, in which no node has a leader, would stop the quorum after all
+// (docs/internals/design/recovery.md#two-quorums).
 const (
 	// electionAllowance is how long a working quorum may be without a leader.
 	electionAllowance = 10 * time.Second

@@ -22,7 +22,8 @@ const (
 	joinSilenceMin = 5 * time.Second
 )
 
-// Join replaces a voter without an operator. That needs proof that its disk was replaced (ADR 0062):
+// Join replaces a voter without an operator. That needs proof that its disk was replaced
+// (docs/internals/design/voters.md#auto-join):
 //
 //   - The quorum has the node id. So a removed or mistyped id stays out.
 //   - No other directory of that id is running, and all have been gone for joinSilence.

@@ -23,7 +23,7 @@ const (
 )
 
 // reconcile runs the reconciler until the member stops. It derives each step from the current state, so an error or a
-// failover needs no cleanup (ADR 0059).
+// failover needs no cleanup.
 func (v *voters) reconcile() {
 	for {
 		select {

@@ -15,7 +15,7 @@ import (
 // seed formats an empty node with a join plan, in the same two steps as init. It is idempotent.
 //
 // The plan gives the node an identity and a configuration, but no data: Raft sends that. A node without a
-// configuration would grant its vote to any candidate (ADR 0060).
+// configuration would grant its vote to any candidate (docs/internals/design/voters.md#joining).
 func (v *voters) seed(ctx context.Context, node peerStatus) error {
 	if node.status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED && v.isOwnPlan(node.status.GetPlan()) {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/node/daemon/quorumcmd"
 )
 
-// nodeVariable marks a copy of the test binary that must run as a node (ADR 0056).
+// nodeVariable marks a copy of the test binary that must run as a node.
 const nodeVariable = "SKIFFTEST_NODE"
 
 func init() {

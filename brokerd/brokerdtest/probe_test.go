@@ -168,7 +168,7 @@ func TestAGoodbyeIsNeverProbed(t *testing.T) {
 	})
 }
 
-// The next controller can trust a refused probe, because it connected to the broker earlier as a follower (ADR 0021).
+// The next controller can trust a refused probe, because it connected to the broker earlier as a follower.
 func TestABrokerThatDiesWithTheControllerIsFencedAfterTheNextClaim(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 // LEADER_NOT_AVAILABLE, or from version 6 LISTENER_NOT_FOUND if the leader is registered. For the controller id, see
 // adminBroker.
 //
-// An isolated leader does not name itself, and a broker that is cut off omits itself from the brokers (ADR 0081).
+// An isolated leader does not name itself, and a broker that is cut off omits itself from the brokers.
 //
 // An unknown topic is created if both the broker and the request allow it; before version 4 the request always does.
 // The response waits briefly for the result, and reports LEADER_NOT_AVAILABLE if the creation is still running. Kafka

@@ -23,7 +23,7 @@ const (
 //
 // While the budget is less than half used, a fetch gets all the memory it asks for. Above that, it gets only enough for
 // one record batch, and when the budget is full it waits in line. Under pressure, responses become smaller first and
-// slower second (ADR 0049).
+// slower second (docs/internals/design/limits.md#responses).
 type fetchMemory struct {
 	pool   *buffers
 	budget *budget

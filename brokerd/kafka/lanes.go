@@ -14,8 +14,9 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// lanes divides Limits.InFlightBytesMax by what requests wait for (ADR 0091). A request holds its memory while it waits.
-// With one budget, Produce requests that wait for a follower could block that follower's Fetch.
+// lanes divides Limits.InFlightBytesMax by what requests wait for (docs/internals/design/limits.md#requests). A request
+// holds its memory while it waits. With one budget, Produce requests that wait for a follower could block that
+// follower's Fetch.
 type lanes struct {
 	// produce waits for replication.
 	produce *budget

@@ -15,7 +15,8 @@ const (
 )
 
 // pipeline holds the responses to Produce requests that are appended and wait for the disk or for replication. The
-// connection's goroutine owns it, and meanwhile appends the next Produce request (ADR 0074).
+// connection's goroutine owns it, and meanwhile appends the next Produce request
+// (docs/internals/design/replication.md#pipelining).
 //
 // Each response has a goroutine that first waits for the previous one, so responses stay in order (I18). Every other
 // response waits until the pipeline is empty. Only one goroutine at a time therefore writes to the connection.

@@ -63,8 +63,8 @@ func (c *conn) beginUsage(req request, size int) {
 	c.awaitQuotas(key, size)
 }
 
-// awaitQuotas keeps a client from avoiding its pause by connecting again (ADR 0090). It never refuses a request, because
-// records with acks=0 would be lost.
+// awaitQuotas keeps a client from avoiding its pause by connecting again (docs/internals/design/limits.md#quotas). It
+// never refuses a request, because records with acks=0 would be lost.
 func (c *conn) awaitQuotas(key kmsg.Key, size int) {
 	s, u := c.server, &c.usage
 	quota, wait := u.timeShare, min(s.quotas.aboveCeiling(u.timeShare), s.limits.QuotaWindow)

@@ -22,7 +22,7 @@ const (
 // quotaBuckets tracks the usage of quotas with one token bucket each. It is safe for concurrent use.
 //
 // Usage above the burst becomes a throttle time. With 1 MB/s and a burst of 10 s, a client that sends 13 MB at once must
-// pause for 3 s. Kafka's windowed average gives the same result (ADR 0073).
+// pause for 3 s. Kafka's windowed average gives the same result.
 type quotaBuckets struct {
 	// burst is how much unused quota a client can save up.
 	burst time.Duration

@@ -11,7 +11,7 @@ import (
 // once compacted. kafka-go fails on two of them in a row, and its readers use version 10 at most.
 const regionFetchVersion = 11
 
-// takesRegions reports whether a consumer's records may go from their files to the socket with sendfile(2) (ADR 0138). TLS
+// takesRegions reports whether a consumer's records may go from their files to the socket with sendfile(2). TLS
 // needs them in memory.
 func (c *conn) takesRegions(version int16) bool {
 	_, isTCP := c.nc.(*net.TCPConn)

@@ -84,7 +84,7 @@ func (c *conn) rejectTLS() {
 // send writes parts to the client, and modifies the slice. The connection must not be read meanwhile.
 //
 // Package tls makes one system call for each record of 16 KiB, and each can wake the client. So send collects
-// the records and writes them in batches (ADR 0068).
+// the records and writes them in batches.
 func (c *conn) send(parts net.Buffers) error {
 	if c.tls == nil {
 		_, err := parts.WriteTo(c.nc)

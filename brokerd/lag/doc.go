@@ -1,4 +1,5 @@
-// Package lag measures how far the groups of one coordinator are behind their topics (ADR 0122).
+// Package lag measures how far the groups of one coordinator are behind their topics
+// (docs/internals/design/coordinators.md#lag).
 //
 // [Sampler.Run] is one goroutine for each broker. In each round it copies the committed offsets from the coordinator,
 // and then asks the leaders of those partitions. A scrape only reads the last result, so it never waits for a group or

@@ -23,7 +23,7 @@ const (
 	// defaultImageBytes is the default of Config.ImageBytes. Replaying this much log takes well under a second.
 	defaultImageBytes = 8 << 20
 	// syncInterval is the time between fsyncs of the log. Entries need no fsync of their own, because the quorum sends
-	// them again after a power cut (ADR 0014).
+	// them again after a power cut (docs/internals/design/metadata.md#local-copies).
 	syncInterval = time.Second
 	// catchUpInterval is the time between attempts to write an image after the disk was full.
 	catchUpInterval = 5 * time.Second

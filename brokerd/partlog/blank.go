@@ -1,6 +1,6 @@
 package partlog
 
-// A log that never had a record is blank: its directory exists and is empty (ADR 0140). Opening and closing such a log
+// A log that never had a record is blank: its directory exists and is empty. Opening and closing such a log
 // writes nothing, so a topic with thousands of partitions is cheap until it is used.
 //
 // The first append creates partition.meta and then the segment. It syncs neither. The first flush syncs the directory

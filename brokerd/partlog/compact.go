@@ -138,7 +138,8 @@ func (l *Log) cleanable(v *view, p CleanPolicy) (int64, error) {
 //	before:  [0 a=1] [1 b=1] [2 a=2] [3 b=2]
 //	after:   [0-1 empty]     [2 a=2] [3 b=2]
 //
-// With gaps, recovery and followers could not distinguish compacted records from lost ones (ADR 0041).
+// With gaps, recovery and followers could not distinguish compacted records from lost ones
+// (docs/internals/design/partition-log.md#compaction).
 //
 // Appends and reads continue during a compaction, except for the moment when a segment file is replaced. If the log is
 // truncated concurrently, Clean stops early without an error. A corrupt batch stops it with ErrCorruptBatch. It returns

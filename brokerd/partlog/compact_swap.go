@@ -31,7 +31,7 @@ const (
 //
 // One rename is not enough. Suppose that segments 0, 100 and 200 become one, and the process dies after the rename.
 // Segment 0 now ends at 300 and overlaps the other two, which looks like damage. The mark {base: 0, end: 300}
-// identifies them as leftovers. Kafka encodes these states in file name suffixes (ADR 0041).
+// identifies them as leftovers. Kafka encodes these states in file name suffixes.
 type cleanedMark struct {
 	// upTo is Log.cleaned.
 	upTo int64

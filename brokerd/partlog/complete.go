@@ -7,7 +7,7 @@ import (
 )
 
 // completeName is the complete mark, an empty file. It says that the log keeps every record that its replica has
-// confirmed, even through a power cut (ADR 0147). The caller decides when that is so. Open removes the mark if it finds that
+// confirmed, even through a power cut. The caller decides when that is so. Open removes the mark if it finds that
 // durable records are lost, before it repairs the log. A second crash therefore cannot hide the loss.
 const completeName = "complete"
 

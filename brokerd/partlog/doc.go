@@ -11,7 +11,7 @@
 // # Durability
 //
 // An appended batch survives a process crash. It survives a power cut only after a flush (I17). As in Kafka, appends do
-// not fsync by default, because replication already protects the data (ADR 0008).
+// not fsync by default, because replication already protects the data.
 //
 // A log has these offsets:
 //
@@ -66,6 +66,6 @@
 // # Changing the write path
 //
 // A log has no background goroutine. The caller runs [Log.Retain] and [Log.Clean], so a test controls when each step
-// happens (ADR 0008). All file access must go through [FS]. TestCrashAtEveryWrite cannot cut the power before a write
+// happens. All file access must go through [FS]. TestCrashAtEveryWrite cannot cut the power before a write
 // that bypasses it.
 package partlog

@@ -29,8 +29,9 @@ type JournalOptions struct {
 	EntryBytesMax int64
 }
 
-// Journal makes small appends to many logs durable with one write and one fsync (ADR 0146). It holds a second copy of those
-// bytes until their segments are synced. Only OpenJournal reads it.
+// Journal makes small appends to many logs durable with one write and one fsync
+// (docs/internals/design/partition-log.md#journal). It holds a second copy of those bytes until their segments are
+// synced. Only OpenJournal reads it.
 //
 //	append   write the segment
 //	Commit   copy the new bytes of many segments into one frame; write and sync the frame

@@ -50,7 +50,7 @@ type ReadRequest struct {
 // ReadWith is the general form of Read. It lets the caller supply the memory.
 //
 // With SkipEmpty, a read can consist only of empty batches. It then reads on instead of returning them, because
-// librdkafka treats repeated responses without records as a record that is too large (ADR 0041).
+// librdkafka treats repeated responses without records as a record that is too large.
 func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
 	r := logRead{ReadRequest: request}
 	var skipped ReadInfo

@@ -7,7 +7,8 @@ import (
 )
 
 // Recovery needs the index, the aborted transactions and the producers at the place where its scan begins. A checkpoint
-// and a clean close therefore save all three for the flushed part of the active segment (ADR 0141):
+// and a clean close therefore save all three for the flushed part of the active segment
+// (docs/internals/design/partition-log.md#checkpoints):
 //
 //	segment 200   [--------------------250-------270---------]
 //	               index files and      |         |

@@ -10,10 +10,10 @@ import (
 // it has read them. Closing the socket or killing the process does not end that. But ftruncate(2) fills the rest of a page
 // with zeros, and the next append writes there.
 //
-// So bytes that were part of a Region never change (I33, ADR 0138). Each segment file has a mark for the end of such bytes.
-// A truncation below the mark replaces the file with a copy, and shortens the copy. Regions end below the high watermark, so
-// only an unclean election or damage needs that. All other changes append to a file or delete it, and both leave those
-// bytes as they are.
+// So bytes that were part of a Region never change (I33, docs/internals/design/partition-log.md#sendfile). Each segment
+// file has a mark for the end of such bytes. A truncation below the mark replaces the file with a copy, and shortens
+// the copy. Regions end below the high watermark, so only an unclean election or damage needs that. All other changes
+// append to a file or delete it, and both leave those bytes as they are.
 
 // maybeMarkSent raises the mark of a file to end, and reports whether the mark covers end now. It does nothing if the log has
 // changed since generation, because file may then belong to another segment.

@@ -1,4 +1,4 @@
-// Package refusal lists what a broker has recently refused or failed to do, by reason (ADR 0087).
+// Package refusal lists what a broker has recently refused or failed to do, by reason.
 //
 // Every warning and error of the broker's log feeds the list, and so does every error code in a response. A new limit or
 // background task is therefore visible in `skiff doctor` without further code. rules.go has the exceptions and the advice.

@@ -205,7 +205,7 @@ func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 // placementOf collects the facts that determine a replica's log directory.
 //
 // A replica is not fresh in the first delta of a lineage, because that delta lists old replicas as new. Nor is it fresh
-// if it is added and marked for removal at once: a restore does that to recover a reassigned replica (ADR 0038).
+// if it is added and marked for removal at once: a restore does that to recover a reassigned replica.
 func (m *Manager) placementOf(c fsm.LocalPartition) placement {
 	was := c.Old != nil && slices.Contains(c.Old.Replicas, m.cfg.NodeID) || slices.Contains(c.New.Removing, m.cfg.NodeID)
 	return placement{

@@ -8,9 +8,9 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// A consumer can read from the closest replica (KIP-392, ADR 0129). The leader redirects it to a follower. A follower
-// that cannot serve it returns ErrNotLeaderOrFollower, and the consumer asks the leader again. So only the leader says
-// that an offset is out of range.
+// A consumer can read from the closest replica (KIP-392, docs/internals/design/replication.md#follower-reads). The
+// leader redirects it to a follower. A follower that cannot serve it returns ErrNotLeaderOrFollower, and the consumer
+// asks the leader again. So only the leader says that an offset is out of range.
 //
 // For each reason for which a follower refuses, the leader has one not to redirect. Otherwise the two would pass a
 // consumer back and forth.

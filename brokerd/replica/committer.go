@@ -21,7 +21,7 @@ const (
 	restMax   = 100 * time.Millisecond
 )
 
-// committer makes the logs of one directory durable (ADR 0008). Small appends share one write to the journal. The other logs
+// committer makes the logs of one directory durable. Small appends share one write to the journal. The other logs
 // get their own fsyncs, beside that:
 //
 //	add --> journaled: one frame, one fsync --> done

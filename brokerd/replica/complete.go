@@ -1,7 +1,8 @@
 package replica
 
 // A replica that has lost power normally cannot prove that it has all committed records. A durable one can, with the complete
-// mark of its log (ADR 0147). The controller may then elect it without the replicas that never return.
+// mark of its log (docs/internals/design/elections.md#complete-logs). The controller may then elect it without the
+// replicas that never return.
 //
 // The topic's config is no proof, because it may have changed a moment before the power failed. The mark follows these rules
 // (I35):

@@ -34,7 +34,8 @@ type Directory struct {
 }
 
 // directory is the runtime state of a log directory. A failed directory stays offline until the broker restarts,
-// because after an I/O error the page cache may no longer match the disk (ADR 0035).
+// because after an I/O error the page cache may no longer match the disk
+// (docs/internals/design/partition-log.md#failed-disks).
 type directory struct {
 	Directory
 	// strays manages the partitions/ and stray/ subdirectories. It is nil if the directory was offline at startup.

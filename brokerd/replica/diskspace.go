@@ -16,7 +16,8 @@ import (
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
-// Each log directory keeps a reserve of free space, and gives it up in steps (ADR 0086):
+// Each log directory keeps a reserve of free space, and gives it up in steps
+// (docs/internals/design/partition-log.md#full-disks):
 //
 //	free space         the broker
 //	below 2 reserves   applies retention every reclaimInterval

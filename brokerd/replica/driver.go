@@ -14,7 +14,7 @@ import (
 )
 
 // PartitionDriver lets the simulator (test/sim) run a real Partition on one goroutine, with its own clock, metadata and
-// network (ADR 0020). Brokers do not use it.
+// network (docs/internals/design/tools.md#simulator). Brokers do not use it.
 //
 // Its methods are the calls that Manager, the fetchers and the proposer make. Checkpoints, strays and fetch sessions
 // are not included.

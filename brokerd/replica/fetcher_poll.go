@@ -10,7 +10,7 @@ import (
 
 // A partition that is added during a long poll must not wait for its end, which would add up to 500 ms to a failover.
 // Closing the connection ends the poll, but also the session, and the next request would list every partition. So the
-// follower sends a Fetch without partitions on another connection, and the leader ends the poll (ADR 0142).
+// follower sends a Fetch without partitions on another connection, and the leader ends the poll.
 
 // errInterrupted is returned when a poll was ended by closing its connection.
 var errInterrupted = errors.New("fetch interrupted: the set of partitions to fetch changed")

@@ -99,7 +99,7 @@ type sessionFetch struct {
 
 // recordIdleFetches records the latest fetch of each session that has the partition. A fetch does not visit an inactive
 // partition, so this must run before the leader uses the time of a fetch, appends, or loses a session. Otherwise the first
-// record after an idle hour would make a follower appear to be an hour behind (ADR 0143). mu must be held.
+// record after an idle hour would make a follower appear to be an hour behind. mu must be held.
 func (p *Partition) recordIdleFetches() {
 	if p.leader == nil {
 		return

@@ -12,7 +12,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// flushState decides when a partition's log is flushed (ADR 0008). Partition.mu guards it.
+// flushState decides when a partition's log is flushed (docs/internals/design/partition-log.md#fsync). Partition.mu
+// guards it.
 //
 // A replica of a durable partition counts only with its durable offset (I17). The three syncs of an append overlap:
 //

@@ -60,8 +60,8 @@ func (a *inventoryTracker) note(local fsm.LocalChanges) {
 	}
 }
 
-// noteLeaderless makes a report due if a partition has lost its leader, because unclean elections compare the logs
-// (ADR 0047). It runs after the roles have changed, so that the report includes the partition.
+// noteLeaderless makes a report due if a partition has lost its leader, because unclean elections compare the logs. It
+// runs after the roles have changed, so that the report includes the partition.
 func (a *inventoryTracker) noteLeaderless(followed []fsm.LocalPartition) {
 	lostLeader := func(c fsm.LocalPartition) bool {
 		return c.NewLeaderEpoch && c.New.Leader == noLeader && !c.New.AwaitingInventory

@@ -14,7 +14,7 @@ import (
 
 // A leader is isolated if, for a session timeout, it has heard neither from the controller nor from any replica that
 // could replace it. The controller may have elected one of them, so the leader refuses clients instead of returning
-// old offsets (ADR 0081).
+// old offsets (docs/internals/design/elections.md#isolation).
 
 // isolationCheckInterval is how often waiting requests and the broker's readiness are checked. New requests do not
 // wait for it.

@@ -43,7 +43,7 @@ type JournalConfig struct {
 	AfterFlushes int64
 }
 
-// directoryJournal is the journal of a log directory (ADR 0146).
+// directoryJournal is the journal of a log directory.
 type directoryJournal struct {
 	// Journal is nil if the directory was offline at startup.
 	*partlog.Journal

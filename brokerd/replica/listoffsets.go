@@ -69,7 +69,7 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 }
 
 // takeOverOffset returns leader.tookOver if this broker leads in the epoch directly before leaderEpoch. No other leader
-// can then have shown a higher high watermark. That happens when a move ends, or when a follower stops (ADR 0129).
+// can then have shown a higher high watermark. That happens when a move ends, or when a follower stops.
 //
 // Internal topics always start over. A coordinator loads up to the latest offset, and must not miss a record that
 // commits later.

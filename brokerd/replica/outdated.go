@@ -7,7 +7,8 @@ import (
 )
 
 // MarkOutdated makes the broker refuse the clients of all partitions with several replicas, until it has applied the given
-// metadata offset. A hung disk blocks the metadata, so the broker cannot see which leaderships it has lost (ADR 0086).
+// metadata offset. A hung disk blocks the metadata, so the broker cannot see which leaderships it has lost
+// (docs/internals/design/replication.md#unwritable-disks).
 func (m *Manager) MarkOutdated(until int64) { m.contacts.outdatedUntil.Store(until) }
 
 // Outdated reports whether the broker has yet to apply the offset of MarkOutdated.

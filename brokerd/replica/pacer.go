@@ -46,8 +46,8 @@ func copyRank(p fsm.Partition, broker int32) (rank int, isCopy bool) {
 	return notUrgent, true
 }
 
-// pacer limits the copies that a broker sends, or those that it receives (ADR 0128). Each running copy has a place, and
-// all share one rate. There is no queue: a copy without a place asks again.
+// pacer limits the copies that a broker sends, or those that it receives (docs/internals/design/replication.md#pacing).
+// Each running copy has a place, and all share one rate. There is no queue: a copy without a place asks again.
 //
 // The rate limits how fast a copy gains on its leader. Records that producers add meanwhile are free, because the new
 // replica has to take that traffic anyway. For example, at 32 MiB/s a partition that grows by 50 MiB/s is copied at

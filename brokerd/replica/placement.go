@@ -123,7 +123,7 @@ func (m *Manager) restoreStray(id fsm.PartitionID) (*directory, error) {
 //	the directory is gone or lost, and the controller expects data   refuse: an empty log could lead
 //	anything else                                                    replace
 //
-// Kafka creates an empty log in the third case (ADR 0035).
+// Kafka creates an empty log in the third case.
 func (m *Manager) checkReplaceable(n placement) error {
 	online := m.online()
 	switch {

@@ -15,7 +15,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// A damaged replica is repaired in these steps (ADR 0084). After a crash, the files and the metadata lead to the same step.
+// A damaged replica is repaired in these steps (docs/internals/design/replication.md#repair). After a crash, the files
+// and the metadata lead to the same step.
 //
 //  1. runRepairs saves the damage in the log's directory, and reports it to the controller.
 //  2. The controller moves the leadership. If fsm.Partition.MayRepair allows it, it also removes the replica from the ISR,

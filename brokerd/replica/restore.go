@@ -30,7 +30,7 @@ func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
 
 // movedSince finds this broker's partitions that were reassigned after the restored snapshot was taken, and returns
 // their last known replicas. The newest records are on those brokers, so the controller must wait for their inventories
-// too (ADR 0038).
+// too.
 func movedSince(past, img *fsm.Image, broker int32) map[fsm.PartitionID][]int32 {
 	if past == nil || past.ClusterID() != img.ClusterID() || !isNewer(past, img.Lineage()) {
 		return nil // the previous metadata adds nothing, or lists the brokers of another cluster
@@ -63,7 +63,7 @@ func isNewer(past *fsm.Image, now fsm.Lineage) bool {
 }
 
 // parentOf returns the ancestor from whose snapshot l was restored: the first one with the highest fork offset. The
-// ancestors after it are the lineages that the restore replaced (ADR 0039).
+// ancestors after it are the lineages that the restore replaced.
 func parentOf(l fsm.Lineage) fsm.Ancestor {
 	return slices.MaxFunc(l.Ancestors, func(a, b fsm.Ancestor) int { return cmp.Compare(a.ForkOffset, b.ForkOffset) })
 }

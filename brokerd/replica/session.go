@@ -15,7 +15,8 @@ const unsent int64 = -1
 // client's position in each partition, so requests and responses list only the partitions that changed.
 //
 // Kafka's sessions shorten the messages, but its broker still reads every partition for every request. Here a partition
-// notifies the session when it changes, and a fetch reads only the active partitions (ADR 0050):
+// notifies the session when it changes, and a fetch reads only the active partitions
+// (docs/internals/design/replication.md#fetch-sessions):
 //
 //	            new position, change of the partition
 //	inactive  ----------------------------------------------->  active

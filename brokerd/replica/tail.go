@@ -56,8 +56,8 @@ type keptTail struct {
 	skipped error
 }
 
-// keepTail saves the records that applying c will remove (ADR 0085). It returns an error, and the log must stay as it
-// is, if it cannot save records that may have been acknowledged.
+// keepTail saves the records that applying c will remove (docs/internals/design/replication.md#tails). It returns an
+// error, and the log must stay as it is, if it cannot save records that may have been acknowledged.
 //
 // It runs without roleLock, because a long copy must not delay a role change. Only the caller can truncate the log in
 // this leader epoch, and the copy stops when the epoch ends.

@@ -21,8 +21,8 @@ import (
 // scramMessageBytesMax bounds a client's message, which the exchange keeps in memory. It fits two escaped names.
 const scramMessageBytesMax = 8 << 10
 
-// scramExchange implements SCRAM (RFC 5802) and Kafka's extension for delegation tokens (KIP-48). ADR 0067 explains why
-// it does not use a library.
+// scramExchange implements SCRAM (RFC 5802) and Kafka's extension for delegation tokens (KIP-48).
+// docs/internals/design/security.md#scram explains why it does not use a library.
 //
 //	client: n,,n=USER,r=NONCE1[,tokenauth=true]
 //	server: r=NONCE1NONCE2,s=SALT,i=ITERATIONS

@@ -1,4 +1,5 @@
-// Package series bounds the Prometheus series whose labels clients choose: topics, partitions and groups (ADR 0121).
+// Package series bounds the Prometheus series whose labels clients choose: topics, partitions and groups
+// (docs/internals/design/limits.md#metrics).
 //
 // It is pure, and does not know the metrics themselves.
 package series

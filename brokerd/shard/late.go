@@ -20,7 +20,8 @@ const (
 )
 
 // KeepsEpoch reports whether a request belongs to a transaction of the classic protocol. The producer epoch does not
-// show that such a request is late, because the next transaction has the same one (ADR 0110).
+// show that such a request is late, because the next transaction has the same one
+// (docs/internals/design/coordinators.md#late-requests).
 func KeepsEpoch(req kmsg.Request) bool {
 	key := kmsg.Key(req.Key())
 	return key == kmsg.AddPartitionsToTxn || key == kmsg.AddOffsetsToTxn ||

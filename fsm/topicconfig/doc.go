@@ -7,5 +7,5 @@
 // log.retention.ms for retention.ms.
 //
 // Every topic config of Kafka is accepted. Key.NoEffect marks those that do nothing in Skiff. A value is rejected if
-// ignoring it would change what consumers see (ADR 0044).
+// ignoring it would change what consumers see (docs/internals/design/metadata.md#topic-configs).
 package topicconfig

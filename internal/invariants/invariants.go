@@ -1,4 +1,5 @@
-// Package invariants supports run-time checks of the numbered invariants in docs/internals/invariants.md (ADR 0052).
+// Package invariants supports run-time checks of the numbered invariants in docs/internals/invariants.md
+// (docs/internals/design/tools.md#invariants).
 //
 // The checks run only in builds with the tag "invariants": tests, the simulator and torture runs. Each package keeps
 // its checks in invariants.go and calls them like this, so that the compiler removes them from releases:

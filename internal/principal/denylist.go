@@ -18,7 +18,7 @@ func KeyFingerprint(certificate *x509.Certificate) string {
 
 var keyFingerprint = regexp.MustCompile(`^key-sha256:[0-9a-f]{64}$`)
 
-// DenyList holds the node names, principals and key fingerprints whose certificates are refused (ADR 0079).
+// DenyList holds the node names, principals and key fingerprints whose certificates are refused.
 type DenyList map[string]Successor
 
 // Successor is a certificate that has taken over a denied name. It works, and so do all that became valid after it,

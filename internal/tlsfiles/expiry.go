@@ -10,7 +10,7 @@ import (
 const reconnectBefore = time.Hour
 
 // KeepAfterExpiry marks the peer as a node of the cluster. Its connection then outlives its certificate, with a warning,
-// because a forgotten renewal must not stop replication or the quorum (ADR 0088).
+// because a forgotten renewal must not stop replication or the quorum (docs/internals/design/security.md#expiry).
 //
 // It does nothing if the certificate is only for clients and has no node name. Its holder may be a super user, who can
 // pose as a node.

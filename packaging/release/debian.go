@@ -31,7 +31,7 @@ type debianPackage struct {
 // pin identifies the package of an architecture. The SHA-1 is only the file's address on snapshot.debian.org.
 type pin struct{ sha256, sha1 string }
 
-// debianPackages are the image's shell and its small programs (ADR 0130).
+// debianPackages are the image's shell and its small programs.
 var debianPackages = []debianPackage{{
 	name: "bash-static", version: "5.2.15-2+b13", source: "bash", sourceVersion: "5.2.15-2", licence: "GPL-3.0-or-later", program: "bin/bash-static",
 	pins: map[string]pin{

@@ -21,7 +21,7 @@ import (
 const (
 	// imageName starts with localhost, so that an engine never pulls an unrelated "skiff" from a public registry.
 	imageName = "localhost/skiff:latest"
-	// imageUID is the user id of the image, the same as in Apache's and Confluent's (ADR 0137).
+	// imageUID is the user id of the image, the same as in Apache's and Confluent's.
 	imageUID = 1000
 )
 

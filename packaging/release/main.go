@@ -1,4 +1,4 @@
-// Command release builds the binaries, packages, container image, SBOMs and checksums of a release (ADR 0055).
+// Command release builds the binaries, packages, container image, SBOMs and checksums of a release.
 //
 // It runs in the packaging directory: see `make release` and `make image`. The output depends only on the source, the flags and the
 // Go version.

@@ -19,7 +19,7 @@ import (
 // is a safe base for decisions.
 //
 // Every later entry names the offset of its claim, and the guard (I2) drops entries of any other claim. Checking only
-// the Raft term would not be enough (ADR 0003): a proposal can time out, wait in Raft's queue, and be appended in the
+// the Raft term would not be enough: a proposal can time out, wait in Raft's queue, and be appended in the
 // same term after the controller has started over.
 
 // claimAttempt is a claim that is proposed but not yet applied.
@@ -69,7 +69,7 @@ func (c *Core) beginClaim(now time.Time) {
 	c.proposeClaim(now, img, nil)
 }
 
-// renewClaim repeats the open claim, so that barriers and held responses have an entry to wait for (ADR 0022).
+// renewClaim repeats the open claim, so that barriers and held responses have an entry to wait for.
 func (c *Core) renewClaim(now time.Time) {
 	t := c.tip
 	c.tip = nil

@@ -74,7 +74,7 @@ type Config struct {
 	DirectoryID   fsm.UUID
 	IncarnationID fsm.UUID
 	// Depth is the maximum number of entries in flight. The default is 1: requests that arrive during a commit share
-	// the next entry, so batches grow with the load (ADR 0011).
+	// the next entry, so batches grow with the load.
 	Depth int
 	// Log receives the proposals. Only the Loop uses it.
 	Log Log

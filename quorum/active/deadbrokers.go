@@ -12,7 +12,7 @@ import (
 
 // Kafka notices a killed broker only when its session expires, after 9 s by default. But the operating system closes
 // the connections of a killed process and refuses new ones. So when a session stream closes unexpectedly, the
-// controller dials the broker, and fences it at once if the connection is refused (ADR 0021). Any other result is left
+// controller dials the broker, and fences it at once if the connection is refused. Any other result is left
 // to the session timeout.
 
 // probeTimeout bounds the dial of a probe.

@@ -131,9 +131,9 @@ func (c *Core) attachRetry(op *Op, d *decided) {
 // decideAndFold runs the decision and folds its batches, without changing the tip. An error means a bug in the
 // controller.
 //
-// Folding before proposing limits such a bug to one failed request (ADR 0004). A committed batch that does not fold
+// Folding before proposing limits such a bug to one failed request. A committed batch that does not fold
 // would freeze every node, and freeze it again after each restart. A batch above the cluster's level would do the same
-// to nodes with an older build, so it is refused (ADR 0057).
+// to nodes with an older build, so it is refused.
 func (c *Core) decideAndFold(op *Op, env *controller.Env) (v untypedDecision, parts []staged, err error) {
 	defer func() {
 		if r := recover(); r != nil {

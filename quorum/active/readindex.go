@@ -9,8 +9,9 @@ import (
 // it decided. A controller that was paused may have been replaced long ago. There are three proofs, cheapest first:
 //
 //  1. An entry of this claim that was proposed after the decision is applied. Under load this costs nothing.
-//  2. A majority accepts a heartbeat that was sent after the decision (ReadIndex, Raft thesis 6.4; ADR 0046).
-//  3. The claim is renewed, which appends an entry (ADR 0022). This is the fallback when the heartbeats time out.
+//  2. A majority accepts a heartbeat that was sent after the decision (ReadIndex, Raft thesis 6.4)
+//     (docs/internals/design/metadata.md#readindex).
+//  3. The claim is renewed, which appends an entry. This is the fallback when the heartbeats time out.
 //
 // A lease is not a proof, because the process can be paused between checking the lease and responding.
 

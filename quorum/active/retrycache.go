@@ -2,7 +2,7 @@ package active
 
 // retryCache maps request ids to the recent writes of the open claim. Without it, a retried CreateTopics could fail
 // with TOPIC_ALREADY_EXISTS because of its own first attempt. Retries across a failover use the responses stored in the
-// metadata instead (ADR 0029). The oldest element is evicted first. The zero value is an empty cache.
+// metadata instead. The oldest element is evicted first. The zero value is an empty cache.
 type retryCache struct {
 	byKey map[opKey]*decided
 	// order is a ring of the keys in byKey. When it is full, next is the index of the oldest key.

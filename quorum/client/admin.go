@@ -57,7 +57,7 @@ func (c *Client) UpdateFeatures(ctx context.Context, req *controllerv1.UpdateFea
 }
 
 // hasRequestID reports whether a request has an id. Such a request is safe to retry after OUTCOME_UNKNOWN, because
-// every controller returns the response of the first attempt (ADR 0029).
+// every controller returns the response of the first attempt.
 func hasRequestID(req interface {
 	GetContext() *controllerv1.RequestContext
 }) bool {

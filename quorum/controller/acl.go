@@ -100,7 +100,7 @@ func checkPrincipalText(principal string) *controllerv1.Error {
 // wrongly assume that all matching permissions are gone.
 //
 // Records name the ids of the entries and not the filter. The matching rules can therefore change without changing the
-// meaning of an old log (ADR 0001).
+// meaning of an old log.
 func DeleteAcls(img *fsm.Image, env *Env, req *controllerv1.DeleteAclsRequest) Decision[*controllerv1.DeleteAclsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.DeleteAclsResponse]{Refused: refused}

@@ -17,7 +17,7 @@ const (
 	idlePauseMin, idlePausePerPartition = 5 * time.Second, 500 * time.Microsecond
 )
 
-// Balancer is the soft state of the balancer, which works in rounds (ADR 0126):
+// Balancer is the soft state of the balancer, which works in rounds (docs/internals/design/replication.md#balancer):
 //
 //	CheckBalance             in the event loop   watches the brokers, ends removals, grows internal topics, decides whether a plan is due
 //	BalanceInput.Plan        outside it          runs the planner on an image and a copy of the usage

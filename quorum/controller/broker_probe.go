@@ -91,9 +91,10 @@ type RefusedProbe struct {
 	Address string
 }
 
-// Watch detects a killed broker in about 0.1 s, long before its session expires (ADR 0021). When a session closes
-// unexpectedly, the controller connects to the broker's port. A refusal means that the process is gone. A shorter
-// session timeout would be simpler, but it would also fence brokers that merely stall.
+// Watch detects a killed broker in about 0.1 s, long before its session expires
+// (docs/internals/design/elections.md#probes). When a session closes unexpectedly, the controller connects to the
+// broker's port. A refusal means that the process is gone. A shorter session timeout would be simpler, but it would
+// also fence brokers that merely stall.
 //
 // A firewall can refuse connections too, so a refusal counts only if the same resolved address has accepted one before.
 // Every quorum node therefore probes each unfenced broker once in advance, and retries the failed probes when it

@@ -8,8 +8,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// demoteDamaged handles a broker's reports about its own logs (ADR 0084). The reply is empty: the broker reads the results
-// from the metadata, and repeats a report that had none.
+// demoteDamaged handles a broker's reports about its own logs (docs/internals/design/replication.md#repair). The reply
+// is empty: the broker reads the results from the metadata, and repeats a report that had none.
 //
 // A report counts only in its partition epoch. So of two replicas that ask for a repair together, only one leaves the ISR.
 func (e *Env) demoteDamaged(img *fsm.Image, broker int32, items []*controllerv1.DamagedReplica) Decision[*controllerv1.AlterPartitionsResponse] {

@@ -11,8 +11,8 @@ import (
 // denialBytesMax bounds the text of one denial, so that fsm.MaxDenials of them fit into one response (I20).
 const denialBytesMax = 1024
 
-// DenyCertificate denies the certificates with one name (ADR 0079). The caller has checked the name, and that the denial
-// locks out neither the requester nor a running quorum node.
+// DenyCertificate denies the certificates with one name (docs/internals/design/security.md#denials). The caller has
+// checked the name, and that the denial locks out neither the requester nor a running quorum node.
 //
 // It also removes the delegation tokens of a denied principal, because they log in as that principal without a certificate.
 //

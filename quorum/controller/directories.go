@@ -130,7 +130,7 @@ func directoryNames(list []fsm.UUID) string {
 }
 
 // leaveDirectories removes the replicas in failed directories from their ISRs and elects new leaders. The broker's
-// other replicas are not affected (ADR 0035).
+// other replicas are not affected.
 //
 // If all directories have failed, unassigned replicas leave too, since they must be in one of them. Otherwise an
 // unassigned replica stays until the broker reports its directory; see [AssignReplicas].

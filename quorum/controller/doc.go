@@ -7,7 +7,7 @@
 // proposes them to Raft.
 //
 // The records state results ("the leader is 2"), never requests ("elect a leader"). If every node ran the decision
-// itself, changing the placement or election code would make old and new builds disagree about the same log (ADR 0001).
+// itself, changing the placement or election code would make old and new builds disagree about the same log.
 //
 // # Where to start
 //

@@ -12,7 +12,7 @@ import (
 )
 
 // HoldBroker drains, fences or resumes a broker for an operator. A hold survives heartbeats and restarts until the
-// broker is resumed. Kafka has no such request (ADR 0034).
+// broker is resumed. Kafka has no such request (docs/internals/design/elections.md#holds).
 //
 // A drained broker keeps replicating and stays in its ISRs, so durability is not reduced. It leads only partitions that
 // no other replica can lead. A fenced broker leaves its ISRs. The decision may span several batches; repeating the

@@ -22,7 +22,7 @@ const maxDryRunPartitions = 1_000
 
 // WithDryRun wraps a decision so that it supports validate_only. The real decision runs, its batches are folded into a
 // private image, and the reply describes the difference. Nothing is written. A separate validation path for each
-// request could drift away from the real one (ADR 0030).
+// request could drift away from the real one (docs/internals/design/metadata.md#dry-runs).
 //
 // Randomness is seeded from the image. If the metadata does not change in between, the real request therefore gets the
 // same topic ids and placement as its dry run.

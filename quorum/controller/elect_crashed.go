@@ -11,7 +11,8 @@ import (
 
 // A broker that crashed without a reboot stays eligible, because the page cache has kept its writes. But it cannot notice
 // that a log has lost whole batches since the last checkpoint, for example when its volume was detached. Only another log
-// can show that. So its replica waits briefly for the log of a second ELR member, and the longer one leads (ADR 0047).
+// can show that. So its replica waits briefly for the log of a second ELR member, and the longer one leads
+// (docs/internals/design/elections.md#power-failures).
 //
 // All ELR members should have every committed record, so the election is clean with or without the comparison.
 

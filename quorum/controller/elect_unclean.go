@@ -19,10 +19,10 @@ import (
 //     complete. KIP-966 calls this unclean recovery.
 //
 // Kafka elects the first live replica, or the last leader, even if another replica still has every record. Here brokers
-// report their logs whenever a partition loses its leader, and the longest log wins (ADR 0047).
+// report their logs whenever a partition loses its leader, and the longest log wins.
 //
 // In the last case, a replica of a durable partition can prove that its log is complete. The election is then clean, and
-// does not wait long for the others (ADR 0147).
+// does not wait long for the others (docs/internals/design/elections.md#complete-logs).
 
 // logReportTimeout is how long an unclean election waits for a live replica to report its log. A broker reports within
 // about a second, unless its disk or its network is slow.
@@ -229,7 +229,7 @@ func (l *liveLogs) missing() []int32 {
 // is elected cleanly. If it stays away, the partition waits, unless unclean.recovery.timeout.ms is set or the log of
 // broker 2 or 3 is complete.
 //
-// The timers are soft state, so a controller failover restarts them (ADR 0047).
+// The timers are soft state, so a controller failover restarts them.
 func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
 	if len(l.p.ISR) > 0 || l.recoveryWinner() == noLeader || len(l.starting) > 0 {
 		return 0, false

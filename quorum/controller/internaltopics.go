@@ -21,7 +21,7 @@ var internalTopics = []string{fsm.OffsetsTopic, fsm.TransactionsTopic}
 // It deletes the topic's target once all partitions have reached it.
 //
 // min.insync.replicas needs no change. It is capped at the replicas that are not being added, so it rises for each partition
-// at the moment that the new replicas are in sync (ADR 0136).
+// at the moment that the new replicas are in sync.
 func (e *Env) growInternalTopics(s *survey) []*metadatav1.Batch {
 	for _, name := range internalTopics {
 		topic, exists := s.img.TopicByName(name)

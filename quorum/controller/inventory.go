@@ -33,7 +33,7 @@ const (
 //	the partition has had a leader       currentLog: the leader epoch differs
 //	a topic of the broker was deleted    upToDate: the report's offset is too low
 //
-// Brokers send reports without being asked, because the quorum never calls a broker (ADR 0047).
+// Brokers send reports without being asked, because the quorum never calls a broker.
 type Inventories struct {
 	// since is when this controller became active.
 	since time.Time

@@ -59,7 +59,7 @@ func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone
 }
 
 // recallsConsumers reports whether consumers may be reading from an ISR member that is gone. A stopped follower cannot send
-// them back to the leader, and franz-go would keep dialing it for 30 minutes. A new leader epoch moves it (ADR 0129).
+// them back to the leader, and franz-go would keep dialing it for 30 minutes. A new leader epoch moves it.
 //
 // Leaders redirect no consumer of an internal topic, because a new leader epoch makes its coordinator load again.
 func recallsConsumers(img *fsm.Image, topic fsm.UUID, isr, gone []int32) bool {

@@ -139,7 +139,7 @@ func (l *Liveness) NoteTimeout(id int32, brokerEpoch int64, timeout time.Duratio
 }
 
 // timeoutOf returns the timeout of one session. It is at least the value that the broker uses, because the broker's
-// heartbeat interval and its lease (ADR 0081) follow that value.
+// heartbeat interval and its lease follow that value.
 //
 // A broker that has not reached this controller has the value of the previous one. The other brokers report it.
 func (l *Liveness) timeoutOf(c contact) time.Duration {

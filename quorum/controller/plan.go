@@ -58,8 +58,8 @@ type Tolerance struct {
 //  6. The moves copy few bytes.
 //
 // The search changes a copy of the assignment, one or two replicas at a time. Only the difference between its start and
-// its end is copied, so taking back a step is free (ADR 0125). Greedy steps meet rules 1 to 4, and trim then searches
-// for an equally even assignment that copies less (ADR 0135). Both may miss a better one.
+// its end is copied, so taking back a step is free (docs/internals/design/replication.md#planner). Greedy steps meet
+// rules 1 to 4, and trim then searches for an equally even assignment that copies less. Both may miss a better one.
 //
 // A running reassignment counts as finished. Brokers that are fenced, shutting down, cordoned or drained receive no
 // replicas, and rules 3 to 5 ignore them. So a restart of a broker in a balanced cluster gives an empty plan.

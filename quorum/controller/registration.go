@@ -20,7 +20,8 @@ const maxRegistrationBytes = 64 << 10
 // RegisterBroker implements Kafka's BrokerRegistration (KIP-631).
 //
 // A new incarnation (a new process) starts fenced. Its broker epoch is the metadata offset of its registration record,
-// so "caught up" is a single comparison with the offset in its heartbeats (ADR 0013).
+// so "caught up" is a single comparison with the offset in its heartbeats
+// (docs/internals/design/metadata.md#broker-epochs).
 //
 // If the same incarnation registers again, for example after a lost response, it keeps its epoch and its state. After a
 // restore it gets a new epoch.
@@ -154,7 +155,7 @@ func idsOf(brokers []*fsm.Broker) []int32 {
 //	after a crash, without one of its directories  lostDirectories   no
 //	with an id that is not registered              lostEverything    no
 //
-// The distinction is needed because replicas acknowledge records before they flush them (ADR 0008). Fencing cannot make
+// The distinction is needed because replicas acknowledge records before they flush them. Fencing cannot make
 // it: at that time a power cut looks the same as a network failure.
 func lostBy(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) *logLoss {
 	if known && (req.GetPreviousBrokerEpoch() == was.Epoch || onlyProcessDied(was, req)) {

@@ -9,7 +9,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// The checks in this file stop two processes from using one identity or one address (ADR 0048). A conflict with another
+// The checks in this file stop two processes from using one identity or one address. A conflict with another
 // broker is refused with DUPLICATE_BROKER_REGISTRATION. Brokers retry that code for longer than a session, because the
 // other process may just have died.
 

@@ -12,7 +12,7 @@ import (
 //
 // These brokers are added as replicas that a reassignment is removing. That reuses the normal mechanisms: they reopen
 // their logs and report them, the longest log leads, and they are dropped once the snapshot's replicas have caught up
-// (ADR 0038).
+// (docs/internals/design/recovery.md#moved-partitions).
 
 // rejoin adds brokers to a partition as removing replicas. It returns nil if all are replicas already. They go last, so
 // that one of the snapshot's replicas wins a tie.
@@ -25,7 +25,8 @@ import (
 //	all have reported     [1 2 3 4]   [3 4]      3        [3]
 //	1 and 2 caught up     [1 2]       []         1        [1 2]
 //
-// Keeping [3 4] would save the copying, but the metadata would then mix two points in time (ADR 0038).
+// Keeping [3 4] would save the copying, but the metadata would then mix two points in time
+// (docs/internals/design/recovery.md#moved-partitions).
 func (e *Env) rejoin(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, brokers []int32) *metadatav1.Record {
 	c := e.change(img, id, p, active(img))
 	c.replicas, c.removing = slices.Clone(p.Replicas), slices.Clone(p.Removing)

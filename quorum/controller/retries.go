@@ -13,7 +13,7 @@ import (
 // retried after a failover would fail with TOPIC_ALREADY_EXISTS.
 //
 // The response is stored as the last record of the request's batch, so every node that has the change also has the
-// response. A cache in memory would be lost in exactly the failover that causes the retry (ADR 0029). A request that
+// response. A cache in memory would be lost in exactly the failover that causes the retry. A request that
 // changed nothing is decided again.
 //
 // If the decision has several batches, the response is in the last one. A retry of an interrupted decision therefore

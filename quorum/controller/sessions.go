@@ -15,7 +15,7 @@ const maxNamedInReason = 8
 
 // ExpireSessions fences the brokers with expired sessions and returns their ids. They are fenced in one decision, so
 // leadership never moves from one dead broker to another. While many brokers are silent, sessions last for the long
-// timeout (ADR 0021).
+// timeout (docs/internals/design/elections.md#sessions).
 func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 	if !env.Liveness.manySilent(img, env.Now) {
 		return fenceExpired(img, env)

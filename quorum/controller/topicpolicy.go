@@ -31,7 +31,7 @@ type PolicyViolation struct{ Message string }
 // Error returns the message.
 func (v *PolicyViolation) Error() string { return v.Message }
 
-// TopicRules is the policy defined by the create.topic.policy.* keys. It replaces Kafka's Java plugins (ADR 0037). A
+// TopicRules is the policy defined by the create.topic.policy.* keys. It replaces Kafka's Java plugins. A
 // zero field disables its rule.
 type TopicRules struct {
 	// MaxPartitions is create.topic.policy.max.partitions.

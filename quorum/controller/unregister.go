@@ -13,7 +13,7 @@ import (
 // it.
 //
 // It refuses a running broker, which would register again at once and without its hold. It also denies the broker's
-// certificate, with which its holder could register again and read all credentials (ADR 0079).
+// certificate, with which its holder could register again and read all credentials.
 func UnregisterBroker(img *fsm.Image, env *Env, req *controllerv1.UnregisterBrokerRequest) Decision[*controllerv1.UnregisterBrokerResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.UnregisterBrokerResponse]{Refused: refused}

@@ -29,8 +29,8 @@ func mayBeReplaced(img *fsm.Image, b *fsm.Broker) bool {
 }
 
 // RemoveUnwritable is the periodic task that removes the replicas in full or hung directories from their ISRs, and elects
-// new leaders (ADR 0086). A replica leaves only if min.insync.replicas other members can write, so every election is clean.
-// Leaders add it again when its broker withdraws the report.
+// new leaders (docs/internals/design/replication.md#unwritable-disks). A replica leaves only if min.insync.replicas
+// other members can write, so every election is clean. Leaders add it again when its broker withdraws the report.
 //
 // It is periodic because many events can allow a removal: a follower catches up, a config changes, a topic is created. One
 // run visits the partitions of one broker, so that a cluster of full disks does not keep the controller busy.

@@ -21,7 +21,7 @@ const (
 	removedReplica = -1
 )
 
-// UsageReports holds the free space and the replica sizes that each broker has reported (ADR 0128).
+// UsageReports holds the free space and the replica sizes that each broker has reported.
 //
 // It is soft state, and is not safe for concurrent use. A broker sends only what changed. If a request is missing, as
 // after a failover, the controller asks for everything again. Reading from a nil *UsageReports finds no reports.

@@ -22,7 +22,7 @@ const (
 )
 
 // Key is the private key of a data directory. The directory id is a hash of the public key, so every node that knows the
-// id can check a signature (ADR 0076).
+// id can check a signature.
 type Key struct{ private ed25519.PrivateKey }
 
 // Public returns the Ed25519 public key.

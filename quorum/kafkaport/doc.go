@@ -4,5 +4,6 @@
 // The client asks any node for DescribeCluster, which names the active controller. It sends its other requests there.
 // A node that no longer leads responds with NOT_CONTROLLER, and the client starts again.
 //
-// Only the APIs in api.go are served. Each one needs the same right as the gRPC method that it stands for (ADR 0080).
+// Only the APIs in api.go are served. Each one needs the same right as the gRPC method that it stands for
+// (docs/internals/design/voters.md#kafkas-tool).
 package kafkaport

@@ -3,8 +3,8 @@
 //
 // The metadata says which data directory must vote under each node id ([fsm.QuorumVoter]). That directory is the node
 // id's target. Raft's configuration says which directories vote now. [Next] compares the two and returns one step. No
-// progress is stored, so any controller can continue after a crash, and several changes can run side by side (ADR
-// 0059).
+// progress is stored, so any controller can continue after a crash, and several changes can run side by side
+// (docs/internals/design/voters.md#targets).
 //
 //	Joining --AddLearner--> Learner --Promote--> Voter
 //	                           |                   |

@@ -46,7 +46,7 @@ var (
 )
 
 // boltReader reads a bbolt file while another process writes it. bbolt's own read-only mode cannot do this, because it
-// waits for the writer's file lock (ADR 0028).
+// waits for the writer's file lock (docs/internals/design/raft.md#the-store).
 //
 // bbolt is copy-on-write: it never overwrites a page that the last committed transaction references. A read is
 // therefore valid if the meta pages show the same transaction before and after it. boltReader checks this for each leaf

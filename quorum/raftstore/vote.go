@@ -21,7 +21,7 @@ var errNotFound = errors.New("not found")
 // isNotFound compares the text, because each engine has its own error value.
 func isNotFound(err error) bool { return err != nil && err.Error() == errNotFound.Error() }
 
-// vote makes Raft's vote atomic (ADR 0017). hashicorp/raft writes the term first and the candidate second. A crash in
+// vote makes Raft's vote atomic. hashicorp/raft writes the term first and the candidate second. A crash in
 // between would pair the new term with the previous candidate, which would then get the vote without the log check of
 // Raft §5.4.1. So vote buffers the term and writes both as one value.
 //

@@ -46,9 +46,8 @@ var growing = map[string]bool{
 	"CreateAcls": true, "AlterScramCredentials": true, "CreateDelegationToken": true,
 }
 
-// checkDiskSpace rejects requests that enlarge the metadata or move data while the quorum's disks are nearly full (ADR
-// 0027). Deletions, fencing and the brokers' own requests continue, because they are small and keep partitions
-// available.
+// checkDiskSpace rejects requests that enlarge the metadata or move data while the quorum's disks are nearly full.
+// Deletions, fencing and the brokers' own requests continue, because they are small and keep partitions available.
 func (d Deps) checkDiskSpace(kind string) error {
 	if d.DiskFullReason == nil || !growing[kind] {
 		return nil

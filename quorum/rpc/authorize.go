@@ -61,7 +61,8 @@ func countCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	return ctx, nil
 }
 
-// Authorizer applies accessRules to every call (ADR 0066). The zero value is for a plaintext port, and allows everything.
+// Authorizer applies accessRules to every call (docs/internals/design/security.md#node-names). The zero value is for a
+// plaintext port, and allows everything.
 type Authorizer struct {
 	tls     *tlsfiles.Store
 	checker *access.Checker

@@ -24,7 +24,7 @@ const (
 )
 
 // metadataService implements MetadataService of follow.proto. Here a follower is a broker or tool that streams the
-// metadata, not a Raft follower (ADR 0002).
+// metadata, not a Raft follower (docs/internals/design/metadata.md#the-stream).
 type metadataService struct {
 	controllerv1.UnimplementedMetadataServiceServer
 	Deps

@@ -12,7 +12,7 @@ import (
 // of it in memory. Further followers share a snapshot.
 const maxHistoryReaders = 8
 
-// sendFromHistory sends older entries from the history on disk (ADR 0033) and reports whether it sent any. It sends
+// sendFromHistory sends older entries from the history on disk and reports whether it sent any. It sends
 // none if the history has a gap or a snapshot would be smaller.
 func (f *follower) sendFromHistory(ctx context.Context) (bool, error) {
 	if f.History == nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// This file serves the metadata to callers that have only Describe on the cluster (ADR 0119). Every entry passes
-// through publicSend, and every snapshot comes from sendPublicSnapshot.
+// This file serves the metadata to callers that have only Describe on the cluster
+// (docs/internals/design/history.md#public-stream). Every entry passes through publicSend, and every snapshot comes
+// from sendPublicSnapshot.
 
 // maxPublicFollowers limits the FollowPublic streams of a node (I20). Each encodes its own snapshot and entries.
 const maxPublicFollowers = 16

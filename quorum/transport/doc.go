@@ -16,5 +16,5 @@
 // candidate's address. The [AddressBook] maps that identity to host:port at each dial, so nodes can move without a
 // change of the Raft configuration.
 //
-// [Network] wraps the library's transport to work around its known problems (ADR 0017).
+// [Network] wraps the library's transport to work around its known problems (docs/internals/design/raft.md#no-fork).
 package transport

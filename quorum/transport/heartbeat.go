@@ -17,8 +17,9 @@ type BlockedOnDisk func() (term uint64, held bool)
 func (n *Network) SetBlockedOnDisk(held BlockedOnDisk) { n.blocked.Store(&held) }
 
 // heartbeat passes a heartbeat to Raft's main goroutine. If that goroutine is blocked on the disk, heartbeat responds
-// in its place; otherwise a slow follower disk would cost the leader its lease (ADR 0023). This is safe, because the
-// response only confirms the current term and changes no Raft state.
+// in its place; otherwise a slow follower disk would cost the leader its lease
+// (docs/internals/design/raft.md#slow-disks). This is safe, because the response only confirms the current term and
+// changes no Raft state.
 func (n *Network) heartbeat(rpc raft.RPC) {
 	if n.refuseJump(rpc) {
 		return

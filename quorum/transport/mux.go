@@ -19,7 +19,8 @@ import (
 
 const (
 	// waitingMax limits the connections that have not yet completed a Raft handshake or made a gRPC call. It has
-	// room for all brokers of a large cluster, because they can start at the same moment (ADR 0144).
+	// room for all brokers of a large cluster, because they can start at the same moment
+	// (docs/internals/design/limits.md#connections).
 	waitingMax = 2048
 	// waitingReserved is the part of waitingMax that is reserved for hosts that already have a connection in use.
 	waitingReserved = 32

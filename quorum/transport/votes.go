@@ -9,7 +9,7 @@ import (
 )
 
 // votes records when this node rejects a candidate, which hashicorp/raft does not report. Fast failover uses it: a node
-// that rejects a candidate for its shorter log should run for election itself (ADR 0019).
+// that rejects a candidate for its shorter log should run for election itself.
 type votes struct {
 	// refusedTerm is the newest term in which this node considered a candidate and refused its vote.
 	refusedTerm atomic.Uint64

@@ -37,7 +37,8 @@ const (
 	fillerFile = "filler"
 )
 
-// Disk is a real file system on a loop device (ADR 0092). Use it from one goroutine at a time.
+// Disk is a real file system on a loop device (docs/internals/design/tools.md#real-faults). Use it from one goroutine
+// at a time.
 type Disk struct {
 	path       string
 	fileSystem string

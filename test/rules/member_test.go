@@ -137,7 +137,7 @@ func TestQuorumMemberIsSmallAndNoPartHoldsIt(t *testing.T) {
 		t.Fatalf("found %d methods and the parts %q; update this test if types were renamed", len(d.methods), d.parts())
 	}
 	for _, finding := range append(d.checkSize(), d.checkParts()...) {
-		t.Errorf("%s; give each subject a type that gets only what it uses (ADR 0100)", finding)
+		t.Errorf("%s; give each subject a type that gets only what it uses", finding)
 	}
 }
 

@@ -14,13 +14,12 @@ import (
 	"testing"
 )
 
-const adrDir = root + "/docs/internals/adr"
-
 var (
 	// namedTest matches a test, and the directory of its package if that precedes it with a dot.
 	namedTest = regexp.MustCompile(`(?:\b(?:brokerd|cmd|fsm|internal|quorum|test)(?:/\w+)*\.)?\bTest[A-Z]\w+`)
 	namedFile = regexp.MustCompile(`(?:^|[^\w/.-])((?:brokerd|cmd|fsm|internal|packaging|proto|quorum|skifftest|test)/[\w/.-]+\.(?:go|txt|proto|sh))\b`)
-	namedADR  = regexp.MustCompile(`\bADRs? (\d{4})`)
+	// namedRecord matches a citation of a decision record. Decisions are headings in docs/internals/design.
+	namedRecord = regexp.MustCompile(`\bADRs?\b`)
 	// namedPage matches a path from the top of the tree, as in: "Two quorums" in docs/operate/recovery.md.
 	namedPage    = regexp.MustCompile(`(?:"([^"\n]+)" (?:in|of) |^|[^\w/.-])(docs/[\w/.-]+\.(?:md|yml)|(?:ARCHITECTURE|HACKING|SECURITY)\.md)(?:#([\w-]+))?`)
 	relativeLink = regexp.MustCompile(`\]\(([\w./-]*)(?:#([\w-]+))?\)`)
@@ -53,12 +52,7 @@ func missingPages(text string) (missing []string) {
 			missing = append(missing, strings.TrimSpace(m[0]))
 		}
 	}
-	for _, m := range namedADR.FindAllStringSubmatch(text, -1) {
-		if paths, err := filepath.Glob(adrDir + "/" + m[1] + "-*.md"); err != nil || len(paths) == 0 {
-			missing = append(missing, m[0])
-		}
-	}
-	return missing
+	return append(missing, namedRecord.FindAllString(text, -1)...)
 }
 
 // missingCode returns the tests and source files that a text names and that do not exist.
@@ -104,10 +98,16 @@ func functionNames(sources []source) map[string]bool {
 // documents returns the text of every Markdown file in the folders of topLevel, by path.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
+	return readFiles(t, func(path string) bool { return strings.HasSuffix(path, ".md") })
+}
+
+// readFiles returns the text of the selected files in the folders of topLevel, by path.
+func readFiles(t *testing.T, selected func(path string) bool) map[string]string {
+	t.Helper()
 	texts := map[string]string{}
 	for _, name := range topLevel {
-		err := filepath.WalkDir(filepath.Join(root, name), func(path string, _ fs.DirEntry, err error) error {
-			if err == nil && strings.HasSuffix(path, ".md") {
+		err := filepath.WalkDir(filepath.Join(root, name), func(path string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Type().IsRegular() && selected(path) {
 				texts[path] = readText(t, path)
 			}
 			return err
@@ -189,6 +189,22 @@ func TestCommentsAndMessagesNameWhatExists(t *testing.T) {
 	}
 }
 
+// TestOtherFilesNamePagesThatExist covers schemas, scripts, YAML and test data.
+func TestOtherFilesNamePagesThatExist(t *testing.T) {
+	other := func(path string) bool {
+		return !strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, ".md") &&
+			!strings.HasPrefix(path, root+"/test/rules/testdata/")
+	}
+	for path, text := range readFiles(t, other) {
+		if strings.ContainsRune(text, 0) {
+			continue // a binary file
+		}
+		for _, name := range missingPages(text) {
+			t.Errorf("%s names %s, which does not exist", path, name)
+		}
+	}
+}
+
 func TestBrokenReferencesAreFound(t *testing.T) {
 	const path = "testdata/references.txt"
 	set := token.NewFileSet()
@@ -199,7 +215,7 @@ func TestBrokenReferencesAreFound(t *testing.T) {
 	text := readText(t, path)
 	got := slices.Concat(source{path, set, file}.missingReferences(map[string]bool{t.Name(): true}), brokenLinks(text, root+"/README.md"))
 	right := func(name string) bool {
-		return !strings.Contains(strings.ToLower(name), "gone") && !strings.Contains(name, "9999")
+		return !strings.Contains(strings.ToLower(name), "gone") && !namedRecord.MatchString(name)
 	}
 	if len(got) != 10 || slices.ContainsFunc(got, right) {
 		t.Errorf("got %q, want the 10 references in %s to what is gone", got, path)
@@ -223,18 +239,14 @@ func TestIndexesListEveryPage(t *testing.T) {
 	if got := unlinked("[a](x/a.md), x/b.md", "d", []string{"d/x/a.md", "d/x/b.md"}); !slices.Equal(got, []string{"d/x/b.md"}) {
 		t.Fatalf("got %q, want the page without a link", got)
 	}
-	for dir, patterns := range map[string][]string{
-		root + "/docs": {"*/*.md", "*/formats/*.md", "*/adr/README.md"},
-		adrDir:         {"0*.md"},
-	} {
-		for _, pattern := range patterns {
-			paths, err := filepath.Glob(dir + "/" + pattern)
-			if err != nil || len(paths) == 0 {
-				t.Fatalf("%s has no %s: %v", dir, pattern, err)
-			}
-			for _, path := range unlinked(readText(t, dir+"/README.md"), dir, paths) {
-				t.Errorf("add a link to %s to %s/README.md", path, dir)
-			}
+	const dir = root + "/docs"
+	for _, pattern := range []string{"*/*.md", "*/design/*.md", "*/formats/*.md"} {
+		paths, err := filepath.Glob(dir + "/" + pattern)
+		if err != nil || len(paths) == 0 {
+			t.Fatalf("%s has no %s: %v", dir, pattern, err)
+		}
+		for _, path := range unlinked(readText(t, dir+"/README.md"), dir, paths) {
+			t.Errorf("add a link to %s to %s/README.md", path, dir)
 		}
 	}
 }

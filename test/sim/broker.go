@@ -185,7 +185,7 @@ func (b *broker) crash(id fsm.PartitionID, d *disk, power bool) {
 	b.s.check.powerLost(b, id, d)
 }
 
-// metadataChanged passes a delta to the partitions, once the image contains this process's registration (ADR 0018).
+// metadataChanged passes a delta to the partitions, once the image contains this process's registration.
 func (b *broker) metadataChanged(d *fsm.Delta) {
 	b.logged = b.img
 	d = b.s.plant.heard(d)

@@ -148,7 +148,8 @@ func (n *node) noteSilence() {
 }
 
 // sessionLimit returns how long the active controller n may wait for a broker that has been silent since last. When the
-// others have returned, the session is still extended by twice the silence until then (ADR 0021).
+// others have returned, the session is still extended by twice the silence until then
+// (docs/internals/design/elections.md#sessions).
 func (s *Sim) sessionLimit(n *node, last int64) time.Duration {
 	if s.agenda.now-n.severalSilentAt > int64(s.opt.Session) {
 		return min(s.opt.Session+2*time.Duration(max(n.severalSilentAt-last, 0)), s.opt.LongSession)

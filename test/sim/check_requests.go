@@ -27,7 +27,7 @@ type requestState struct {
 	applied, notDone bool
 	// unsure is set if an attempt got no response. That attempt may still take effect.
 	unsure bool
-	// kept is set if the response is stored in the metadata. The request must not take effect again (ADR 0029).
+	// kept is set if the response is stored in the metadata. The request must not take effect again.
 	kept bool
 	// what is the request. If it takes effect, the state at that moment determines its response. Otherwise the response
 	// may come from any state since it was sent.

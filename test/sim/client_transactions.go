@@ -104,7 +104,8 @@ func (c *client) send(r request, done responder) {
 }
 
 // arrival returns what the broker does with a request. shard.Set.FindFor drops it if its connection ends in time. The
-// simulator grants that only where ADR 0110 needs it: the client has gone to another broker, and the coordinator is new.
+// simulator grants that only where docs/internals/design/coordinators.md#late-requests needs it: the client has gone to
+// another broker, and the coordinator is new.
 func (c *client) arrival(r request, at destination) func(responder) {
 	if last := c.visits[at.id]; last.broker != at.broker.id {
 		c.visits[at.id] = visit{at.broker.id, last.number + 1}

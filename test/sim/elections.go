@@ -19,7 +19,7 @@ const (
 	restoreForced    = "recovery_election_requested"
 )
 
-// completeWait is how long a complete log must wait for the other last in-sync replicas (ADR 0147).
+// completeWait is how long a complete log must wait for the other last in-sync replicas.
 const completeWait = 30 * time.Second
 
 // The holds of a broker.

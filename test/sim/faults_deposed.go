@@ -7,7 +7,7 @@ import (
 
 // whileDeposed freezes the active controller until another one is elected and has changed topics. It then queues
 // requests at the frozen node. That node reads them before it learns of the election, and must not refuse them based on
-// its stale image (ADR 0022).
+// its stale image.
 func (s *Sim) whileDeposed(rnd *rand.Rand, _ time.Duration) bool {
 	n := s.raft.leader
 	if n == nil || !n.up || n.frozen || !n.open() || n.core.Status().InFlight > 0 {

@@ -3,8 +3,8 @@
 //
 // The logic is the real code: the fold, the controller, broker liveness and lifecycle, partitions with their logs,
 // and the coordinators of transactions and groups.
-// Raft, the network, disks, the clock and clients are models (ADR 0020). Runs are deterministic, so a failing seed
-// fails again under a debugger.
+// Raft, the network, disks, the clock and clients are models (docs/internals/design/tools.md#simulator). Runs are
+// deterministic, so a failing seed fails again under a debugger.
 //
 //	sim -seeds 1000          runs random seeds and stops at the first failure
 //	sim -seed 42             runs one seed

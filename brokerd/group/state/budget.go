@@ -21,7 +21,8 @@ const (
 	protocolOverhead = 48
 )
 
-// Budget accounts for the memory of group members. All partitions of a broker share one (ADR 0051).
+// Budget accounts for the memory of group members. All partitions of a broker share one
+// (docs/internals/design/limits.md#groups).
 type Budget = consumer.Budget
 
 // Owner is the group and the client host that a Budget charges.

@@ -10,7 +10,7 @@
 //
 // The log stores committed offsets, and the members and assignments of each group's last generation. Offsets change in
 // memory only when a committed record is replayed, either during loading or after a write. Responses therefore never
-// expose uncommitted data, and a failed write needs no rollback (ADR 0009).
+// expose uncommitted data, and a failed write needs no rollback (docs/internals/design/coordinators.md#shards).
 //
 // Rebalances in progress and heartbeat times are kept only in memory. A new coordinator restores the last generation
 // from the log and gives each member a full session timeout.

@@ -13,7 +13,7 @@ import (
 )
 
 // Machine holds the state of one partition. One goroutine calls all methods. State that is in the log must change only
-// in Load and CompleteWrite (ADR 0009).
+// in Load and CompleteWrite.
 //
 // The same events must give the same effects in the same order, or a seed of the simulator does not repeat.
 type Machine interface {

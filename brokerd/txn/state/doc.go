@@ -10,9 +10,10 @@
 //	             ^                                                                             |
 //	             +-------------------------all markers are replicated--------------------------+
 //
-// Each record holds the whole status of an id, and memory changes only when the record is committed (ADR 0009). The
+// Each record holds the whole status of an id, and memory changes only when the record is committed. The
 // Prepare record decides a transaction (I26). Complete only saves the next coordinator from sending the markers again.
-// So it is written after a short delay, and not at all if the next transaction begins first (ADR 0109).
+// So it is written after a short delay, and not at all if the next transaction begins first
+// (docs/internals/design/coordinators.md#two-writes).
 //
 // An id has at most one write or job in flight. Calls wait for it in order, for at most a second. Their producer id,
 // epoch and connection are checked after the wait.
@@ -23,5 +24,5 @@
 // (TV2) every EndTxn raises it. The version of each request selects the rules, so one transaction can mix both.
 //
 // A TV1 client that retries a request does so on a new connection. So a request on an older connection than the
-// latest one is a late copy, and it is not executed (I28, ADR 0110).
+// latest one is a late copy, and it is not executed (I28, docs/internals/design/coordinators.md#late-requests).
 package state

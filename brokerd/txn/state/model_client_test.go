@@ -87,7 +87,8 @@ func (c *modelClient) call(req kmsg.Request, handle func(kmsg.Response)) {
 }
 
 // closesInTime counts a request. The result reports whether shard.Set.FindFor sees the end of its connection. The model
-// grants that only where ADR 0110 needs it: the client has gone to the other broker, and the coordinator has returned.
+// grants that only where docs/internals/design/coordinators.md#late-requests needs it: the client has gone to the other
+// broker, and the coordinator has returned.
 func (c *modelClient) closesInTime(req kmsg.Request, to int) func() bool {
 	c.sent[to]++
 	elsewhere, coordinator := c.sent[1-to], c.m.brokers[to]

@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// slowNodeGrace is the delay that ADR 0078 allows for a silent node.
+// slowNodeGrace is the delay that a command allows for a silent node.
 const slowNodeGrace = 200 * time.Millisecond
 
 // finderOf returns a finder with the addresses of all nodes of a cluster in a bubble.

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// This file decides whether a command uses a profile (ADR 0124). profileHelp has the order of precedence.
+// This file decides whether a command uses a profile. profileHelp has the order of precedence.
 
 const profileVariable = "SKIFF_PROFILE"
 

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
-// Access says who may open the console (ADR 0120). The zero value admits every client on loopback, and no other.
+// Access says who may open the console. The zero value admits every client on loopback, and no other.
 type Access struct {
 	Users login.Users
 	// Hosts are the names under which the console may be opened, besides localhost and IP addresses.

@@ -3,7 +3,8 @@
 //
 // A page is a line in pages.go, a function in page_NAME.go and a template in templates/. The server renders every page
 // in full, at the present or at the metadata offset in ?at=. assets/console.js fetches the same address again when
-// /events reports a change, or when the slider moves, and merges the result into the open page (ADR 0118).
+// /events reports a change, or when the slider moves, and merges the result into the open page
+// (docs/internals/design/tools.md#console).
 package console
 
 import (

@@ -22,7 +22,8 @@ const slowNodeGrace = 200 * time.Millisecond
 
 // IdentifyCluster returns the id of the cluster at the addresses, or "" if no initialised node responds. It fails if
 // the addresses lead to two clusters or to two quorums of one cluster. Without this check, a command would use
-// whichever responds first, so a mistyped port could delete another cluster's topic (ADR 0078).
+// whichever responds first, so a mistyped port could delete another cluster's topic
+// (docs/internals/design/tools.md#one-cluster).
 func IdentifyCluster(ctx context.Context, c *client.Client, addresses []string) (clusterID string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()

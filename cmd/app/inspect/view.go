@@ -45,7 +45,7 @@ type ViewStatus struct {
 	LoadError string `json:"load_error,omitempty"`
 }
 
-// View follows the public metadata of a cluster, and keeps its recent history in memory (ADR 0119). It needs Describe
+// View follows the public metadata of a cluster, and keeps its recent history in memory. It needs Describe
 // on the cluster. It is safe for concurrent use.
 type View struct {
 	cluster *Cluster

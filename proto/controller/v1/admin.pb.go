@@ -5757,7 +5757,7 @@ type LeaderlessPartition struct {
 	// awaited_brokers are still starting, or were fenced after the last in-sync replicas had failed. The election waits for
 	// their logs too.
 	AwaitedBrokers []int32 `protobuf:"varint,4,rep,packed,name=awaited_brokers,json=awaitedBrokers,proto3" json:"awaited_brokers,omitempty"`
-	// has_complete_log is true if the log that the controller will elect has every committed record (ADR 0147).
+	// has_complete_log is true if the log that the controller will elect has every committed record.
 	HasCompleteLog bool `protobuf:"varint,5,opt,name=has_complete_log,json=hasCompleteLog,proto3" json:"has_complete_log,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -197,7 +197,7 @@ func (c *cluster) transact(partition int32, values []string, end kgo.Transaction
 	}
 }
 
-// A session ends with its connection (ADR 0139). After each loss, the client must open a new one, and notice records in a
+// A session ends with its connection. After each loss, the client must open a new one, and notice records in a
 // partition that was idle before.
 func TestClientsContinueAfterLosingTheirFetchSession(t *testing.T) {
 	c := &cluster{t: t, Cluster: harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Set: []string{

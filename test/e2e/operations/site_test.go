@@ -181,7 +181,7 @@ func (s *site) awaitVoters(names ...string) {
 }
 
 // awaitEstablished waits until the quorum nodes on the hosts have run for ten seconds. A younger node stops when it meets
-// a recovered quorum (ADR 0064).
+// a recovered quorum.
 func (s *site) awaitEstablished(hosts ...string) {
 	s.t.Helper()
 	for _, host := range hosts {

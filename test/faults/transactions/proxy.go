@@ -44,7 +44,8 @@ type Dial func(ctx context.Context, address string) (net.Conn, error)
 //
 //   - It holds a request and closes the sender's connection, so that the sender retries. The broker's connection stays
 //     open, and gets the request during a later transaction of the same producer. If the producer has turned to
-//     another coordinator meanwhile, the end of the connection follows the request, as in TCP (ADR 0110).
+//     another coordinator meanwhile, the end of the connection follows the request, as in TCP
+//     (docs/internals/design/coordinators.md#late-requests).
 //   - It drops a response and closes the connection, so that the sender repeats a request that was executed.
 //   - It delays the response to a verification, so that the transaction can end before the leader appends.
 //

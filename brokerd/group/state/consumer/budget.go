@@ -70,7 +70,7 @@ func (d *Draft) checkBudget(old member, id string, p *profile) *Refusal {
 // count only once they are in a target.
 //
 // A group that at most doubles always passes. So if up to half of the partitions lose their owner, the other members
-// take them over also while the budget is exhausted. Beyond that the group waits for memory (ADR 0051).
+// take them over also while the budget is exhausted. Beyond that the group waits for memory.
 func (d *Draft) hasRoomForTarget(host string) bool {
 	g := d.g
 	held, needed := 0, 0

@@ -60,7 +60,7 @@ func (c Config) WithDefaults() Config {
 // Owner is the group and the client host that a [Budget] charges.
 type Owner struct{ Group, Host string }
 
-// Budget accounts for the memory of group members. All partitions of a broker share one (ADR 0051).
+// Budget accounts for the memory of group members. All partitions of a broker share one.
 type Budget interface {
 	// Allows reports whether the owner may use this many more bytes.
 	Allows(o Owner, bytes int) bool

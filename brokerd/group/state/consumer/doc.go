@@ -13,7 +13,7 @@
 //
 // # Drafts
 //
-// A [Group] changes for good only in [Group.Apply], which replays a committed record (ADR 0009). Requests run on a
+// A [Group] changes for good only in [Group.Apply], which replays a committed record. Requests run on a
 // [Draft]. It applies its records to the group at once, so that the next request sees them, and takes them back when it
 // is closed. So a draft costs what it changes, whatever the size of the group.
 //

@@ -1,4 +1,5 @@
-// Package kubernetes does the steps of the Helm chart that templates cannot express (ADR 0134).
+// Package kubernetes does the steps of the Helm chart that templates cannot express
+// (docs/internals/design/tools.md#helm-chart).
 //
 // [Release.Prepare] runs in a hook, before Helm changes any object. [Release.Maintain] runs in the admin pod, and
 // [Release.Rack] before each broker. Every step is safe to repeat. Quorum nodes and brokers never call Kubernetes.

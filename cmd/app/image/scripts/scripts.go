@@ -1,5 +1,6 @@
 // Package scripts provides the programs that health checks, start commands and init containers expect in a Kafka image:
-// Kafka's scripts, Confluent's cub, dub and ub, Bitnami's wait-for-port, nc and grep -P (ADR 0130). The image links these names to the skiff binary.
+// Kafka's scripts, Confluent's cub, dub and ub, Bitnami's wait-for-port, nc and grep -P
+// (docs/internals/design/tools.md#image). The image links these names to the skiff binary.
 //
 // Other people's shell scripts parse the output, so results have the format of Kafka 4.4. Each failure exits with 1.
 // Only the options that such scripts commonly use exist. The skiff command line is the complete tool.

@@ -42,7 +42,7 @@ const (
 
 // causesFirst orders the kinds so that a cause comes before its effects, and each advice can be followed when it comes
 // first. For example, an expired certificate explains a missing majority, and a lost disk can be replaced only while
-// there is a majority (ADR 0058).
+// there is a majority (docs/internals/design/tools.md#diagnosis).
 var causesFirst = []Kind{
 	TwoQuorums, RolledBack, Certificate, Refused, WrongCluster, NoMajority,
 	Version, Disk, LostDisk, Address, NodeDown, NotReady, Link,

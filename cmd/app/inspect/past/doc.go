@@ -7,5 +7,5 @@
 //
 // The image at a moment is the first image of its block with the earlier steps folded in. So no moment costs more
 // than [Limits.BlockRecords] records, and neighbouring images share what did not change. A step also stores what its
-// batch changed, so that lists of changes need no image (ADR 0119).
+// batch changed, so that lists of changes need no image.
 package past

@@ -1,5 +1,5 @@
 // Package schema decodes keys and values in the wire format of Confluent's schema registry to JSON. It treats both the
-// payloads and the schemas as hostile (ADR 0123).
+// payloads and the schemas as hostile (docs/internals/design/limits.md#console).
 //
 //	byte 0   bytes 1 to 4   only for Protobuf   the rest
 //	0        schema id      message indexes     Avro, Protobuf or JSON

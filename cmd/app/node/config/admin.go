@@ -23,7 +23,7 @@ type AdminAccess struct {
 	Token fsm.Secret
 }
 
-// readAdminAccess reads the protection of the admin server (ADR 0072).
+// readAdminAccess reads the protection of the admin server (docs/internals/design/security.md#admin-port).
 func (v *Values) readAdminAccess(c *Node) error {
 	token := v.text("admin.token")
 	if v.given("admin.token") && len(token) < adminTokenMin {

@@ -20,7 +20,7 @@ const CombinedVariable = "SKIFF_COMBINED"
 // InitScriptVariable is set in the environment of a script of [Container.InitScripts]. Such a script may start a server itself.
 const InitScriptVariable = "IN_SKIFF_INIT_SCRIPT"
 
-// Container is the configuration of the container image: a quorum node, a broker, or both (ADR 0054).
+// Container is the configuration of the container image: a quorum node, a broker, or both.
 type Container struct {
 	// Quorum and Broker are nil if process.roles does not include the role.
 	Quorum *Quorum
@@ -62,8 +62,8 @@ type containerLoader struct {
 }
 
 // LoadContainer reads the variables and files that the images of Apache, Confluent and Bitnami accept, and fills in defaults for a
-// single node (ADR 0131). It looks for mounted files and volumes below root, which is "/" except in tests. The error is an
-// [*exit.Error].
+// single node (docs/internals/design/tools.md#image). It looks for mounted files and volumes below root, which is "/"
+// except in tests. The error is an [*exit.Error].
 func LoadContainer(root string, environ []string) (*Container, error) {
 	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
 	err := l.run(

@@ -27,7 +27,7 @@ func (l *containerLoader) resolveAddresses() (err error) {
 		return l.invalid("controller.quorum.voters", err.Error(), "write id@host:port,...")
 	}
 	if len(l.result.Voters) > 1 && l.roles&RoleQuorum != 0 {
-		// As in Kafka, a static voter that lost its volume comes back without an operator (ADR 0132).
+		// As in Kafka, a static voter that lost its volume comes back without an operator.
 		l.setDefault("controller.quorum.auto.join.enable", "true")
 	}
 	if names := l.value("controller.listener.names"); names != "" {

@@ -70,7 +70,7 @@ func (l *containerLoader) resolveCertificates() error {
 }
 
 // resolveQuorumPort handles a protection that the quorum port cannot give. If only this container uses the port, loopback
-// protects it instead (ADR 0131).
+// protects it instead.
 func (l *containerLoader) resolveQuorumPort() error {
 	const mapKey = "listener.security.protocol.map"
 	name := l.quorumListener()

@@ -24,8 +24,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// Container supervises the processes of one container (ADR 0054). Unlike [Run] it never restarts a child: when a node exits, the
-// container exits with the same code, and the engine's restart policy applies. A failure of the console stops no node.
+// Container supervises the processes of one container (docs/internals/design/tools.md#image). Unlike [Run] it never
+// restarts a child: when a node exits, the container exits with the same code, and the engine's restart policy applies.
+// A failure of the console stops no node.
 type Container struct {
 	// Config selects the roles and configures them.
 	Config *config.Container

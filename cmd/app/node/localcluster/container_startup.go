@@ -154,7 +154,7 @@ func (c *Container) awaitQuorum(ctx context.Context) error {
 }
 
 // awaitVoter waits until a static voter that joins by itself is ready. Until then the new broker's port stays closed, so that a
-// TCP probe stops a rolling restart from removing the next voter (ADR 0132).
+// TCP probe stops a rolling restart from removing the next voter.
 func (c *Container) awaitVoter(ctx context.Context) error {
 	if c.Config.Broker == nil || c.Config.Quorum == nil || !c.Config.Quorum.AutoJoin || len(c.Config.Voters) < 2 {
 		return nil

@@ -127,7 +127,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 }
 
 // garbagePercent is the default for GOGC. A quorum node's heap is small, so it trades memory for fewer collections,
-// which would delay requests (ADR 0042).
+// which would delay requests.
 const garbagePercent = 200
 
 // nodeConfig converts the loaded configuration to a [quorum.Config].

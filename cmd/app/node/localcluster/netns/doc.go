@@ -1,5 +1,5 @@
 // Package netns runs the nodes of a local cluster in separate network namespaces, joined by a bridge, and injects network faults
-// between them (ADR 0025).
+// between them (docs/internals/design/tools.md#real-faults).
 //
 // A node has the address 10.213.N.ID, where N is the network number and ID is the node id. The host is 10.213.N.254. Faults also
 // affect established connections:
