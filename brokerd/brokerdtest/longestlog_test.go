@@ -79,7 +79,7 @@ func TestUncleanElectionPicksTheLongestLog(t *testing.T) {
 		"by request": func(t *testing.T, c *brokerdtest.Cluster) error {
 			req := &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, ValidateOnly: true}
 			dry, err := c.Controller().ElectLeaders(t.Context(), req)
-			if text := strings.Join(dry.GetRehearsal().GetIrreversible(), "\n"); !strings.Contains(text, "log end offsets: 10 on broker") {
+			if text := strings.Join(dry.GetDryRun().GetIrreversible(), "\n"); !strings.Contains(text, "log end offsets: 10 on broker") {
 				t.Errorf("the dry run does not show the logs: %q, %v", text, err)
 			}
 			req.ValidateOnly = false

@@ -82,20 +82,20 @@ func withoutValidateOnly[Req any](req Req) (Req, bool) {
 	return typed, ok
 }
 
-// setDryRun stores the result in the reply's "rehearsal" field, if it has one.
-func setDryRun(reply any, r *controllerv1.Rehearsal) {
+// setDryRun stores the result in the reply's "dry_run" field, if it has one.
+func setDryRun(reply any, r *controllerv1.DryRun) {
 	m, ok := reply.(proto.Message)
 	if !ok {
 		return
 	}
-	if field := m.ProtoReflect().Descriptor().Fields().ByName("rehearsal"); field != nil {
+	if field := m.ProtoReflect().Descriptor().Fields().ByName("dry_run"); field != nil {
 		m.ProtoReflect().Set(field, protoreflect.ValueOfMessage(r.ProtoReflect()))
 	}
 }
 
 // dryRun folds the batches and compares the two images. Secrets are removed from the listed records.
-func (e *Env) dryRun(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1.Rehearsal, error) {
-	r := &controllerv1.Rehearsal{MetadataOffset: img.AppliedOffset(), Before: clusterState(img), After: clusterState(img)}
+func (e *Env) dryRun(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1.DryRun, error) {
+	r := &controllerv1.DryRun{MetadataOffset: img.AppliedOffset(), Before: clusterState(img), After: clusterState(img)}
 	if len(batches) == 0 {
 		return r, nil
 	}
@@ -118,8 +118,8 @@ func (e *Env) dryRun(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1
 
 // clusterState summarizes an image for a dry run. QuorumMargin is how many registered quorum nodes may fail: 1 of 3,
 // or 2 of 5. It does not consider whether they are running.
-func clusterState(img *fsm.Image) *controllerv1.RehearsedCluster {
-	s := &controllerv1.RehearsedCluster{Leaderless: int32(img.NumLeaderless())} //nolint:gosec // no image has so many partitions
+func clusterState(img *fsm.Image) *controllerv1.DryRunCluster {
+	s := &controllerv1.DryRunCluster{Leaderless: int32(img.NumLeaderless())} //nolint:gosec // no image has so many partitions
 	for b := range img.Brokers() {
 		if b.Active() {
 			s.ActiveBrokers++
@@ -132,11 +132,11 @@ func clusterState(img *fsm.Image) *controllerv1.RehearsedCluster {
 	return s
 }
 
-func (e *Env) comparePartitions(r *controllerv1.Rehearsal, before, after *fsm.Image, delta *fsm.Delta) {
+func (e *Env) comparePartitions(r *controllerv1.DryRun, before, after *fsm.Image, delta *fsm.Delta) {
 	for _, t := range delta.Topics {
 		for _, p := range t.Partitions {
 			r.PartitionsChanged++
-			change := &controllerv1.RehearsedPartition{
+			change := &controllerv1.DryRunPartition{
 				Topic: t.Name, PartitionId: p.Partition, Before: e.partitionState(before, t.Name, p.Old), After: e.partitionState(after, t.Name, p.New),
 			}
 			if len(r.GetPartitions()) < maxDryRunPartitions {
@@ -150,7 +150,7 @@ func (e *Env) comparePartitions(r *controllerv1.Rehearsal, before, after *fsm.Im
 
 // countMargin updates the smallest margin with one changed partition. The margin is the number of ISR members that can
 // fail before acks=all writes are refused. s is nil if the partition does not exist.
-func countMargin(c *controllerv1.RehearsedCluster, s *controllerv1.RehearsedState) {
+func countMargin(c *controllerv1.DryRunCluster, s *controllerv1.DryRunState) {
 	if s == nil {
 		return
 	}
@@ -161,7 +161,7 @@ func countMargin(c *controllerv1.RehearsedCluster, s *controllerv1.RehearsedStat
 }
 
 // partitionState summarizes a partition for a dry run. It returns nil if p is nil.
-func (e *Env) partitionState(img *fsm.Image, topic string, p *fsm.Partition) *controllerv1.RehearsedState {
+func (e *Env) partitionState(img *fsm.Image, topic string, p *fsm.Partition) *controllerv1.DryRunState {
 	if p == nil {
 		return nil
 	}
@@ -172,23 +172,23 @@ func (e *Env) partitionState(img *fsm.Image, topic string, p *fsm.Partition) *co
 		}
 	}
 	minISR := int(topicconfig.MinInSync(img, e.Defaults.Topics, topic))
-	return &controllerv1.RehearsedState{
+	return &controllerv1.DryRunState{
 		Leader: p.Leader, Replicas: p.Replicas, Isr: p.ISR, Adding: p.Adding, Removing: p.Removing,
 		Racks: int32(len(racks)), Margin: int32(len(p.ISR) - p.RequiredISR(minISR)), //nolint:gosec // both are small
 	}
 }
 
 // compareLoads lists the brokers that gain or lose leaderships or replicas.
-func compareLoads(before, after *fsm.Image) []*controllerv1.RehearsedBroker {
+func compareLoads(before, after *fsm.Image) []*controllerv1.DryRunBroker {
 	racks := map[int32]string{}
 	for _, img := range []*fsm.Image{after, before} {
 		for b := range img.Brokers() {
 			racks[b.ID] = b.Rack
 		}
 	}
-	var list []*controllerv1.RehearsedBroker
+	var list []*controllerv1.DryRunBroker
 	for id, rack := range racks {
-		b := &controllerv1.RehearsedBroker{
+		b := &controllerv1.DryRunBroker{
 			BrokerId: id, Rack: rack,
 			LeadersBefore: int32(before.NumLedBy(id)), LeadersAfter: int32(after.NumLedBy(id)), //nolint:gosec // no broker has so many
 			ReplicasBefore: int32(before.NumReplicasOf(id)), ReplicasAfter: int32(after.NumReplicasOf(id)), //nolint:gosec // the same
@@ -197,7 +197,7 @@ func compareLoads(before, after *fsm.Image) []*controllerv1.RehearsedBroker {
 			list = append(list, b)
 		}
 	}
-	slices.SortFunc(list, func(a, b *controllerv1.RehearsedBroker) int { return int(a.GetBrokerId()) - int(b.GetBrokerId()) })
+	slices.SortFunc(list, func(a, b *controllerv1.DryRunBroker) int { return int(a.GetBrokerId()) - int(b.GetBrokerId()) })
 	return list
 }
 

@@ -14,18 +14,18 @@ import (
 
 // A topic has no margin before its creation or after its deletion. That must not be shown as a margin of 0.
 func TestMarginsAreOfThePartitionsThatExist(t *testing.T) {
-	state := func(margin int32) *controllerv1.RehearsedState { return &controllerv1.RehearsedState{Margin: margin} }
+	state := func(margin int32) *controllerv1.DryRunState { return &controllerv1.DryRunState{Margin: margin} }
 	for _, c := range []struct {
 		name    string
-		states  []*controllerv1.RehearsedState
+		states  []*controllerv1.DryRunState
 		margin  int32
 		counted int32
 	}{
-		{"none exists", []*controllerv1.RehearsedState{nil, nil}, 0, 0},
-		{"only the second exists", []*controllerv1.RehearsedState{nil, state(2)}, 2, 1},
-		{"the smallest is in the middle", []*controllerv1.RehearsedState{state(2), state(-1), nil, state(1)}, -1, 3},
+		{"none exists", []*controllerv1.DryRunState{nil, nil}, 0, 0},
+		{"only the second exists", []*controllerv1.DryRunState{nil, state(2)}, 2, 1},
+		{"the smallest is in the middle", []*controllerv1.DryRunState{state(2), state(-1), nil, state(1)}, -1, 3},
 	} {
-		got := &controllerv1.RehearsedCluster{}
+		got := &controllerv1.DryRunCluster{}
 		for _, s := range c.states {
 			countMargin(got, s)
 		}
@@ -151,7 +151,7 @@ func TestDryRunWarnsOnlyOfELRsThatAreCleared(t *testing.T) {
 		d := WithDryRun(AlterConfigs)(w.img, w.env, &controllerv1.AlterConfigsRequest{
 			ValidateOnly: true, Resources: []*controllerv1.AlterConfigsResource{{Type: resourceTopic, Name: topic, Changes: []*controllerv1.ConfigChange{change}}},
 		})
-		if got := d.Reply.GetRehearsal().GetIrreversible(); len(got) != want {
+		if got := d.Reply.GetDryRun().GetIrreversible(); len(got) != want {
 			t.Errorf("topic %s: got the warnings %q, want %d", topic, got, want)
 		}
 	}

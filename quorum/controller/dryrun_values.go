@@ -19,7 +19,7 @@ const maxDryRunValues = 1_000
 const notSet = "not set"
 
 // compareValues adds each changed config, quota, feature, hold and denial to the dry run, with its old and new value.
-func (e *Env) compareValues(r *controllerv1.Rehearsal, before, after *fsm.Image) {
+func (e *Env) compareValues(r *controllerv1.DryRun, before, after *fsm.Image) {
 	seen := map[string]bool{}
 	for _, record := range r.GetRecords() {
 		name, value := e.valueOf(record)
@@ -27,7 +27,7 @@ func (e *Env) compareValues(r *controllerv1.Rehearsal, before, after *fsm.Image)
 			continue
 		}
 		seen[name] = true
-		r.Values = append(r.Values, &controllerv1.RehearsedValue{Name: name, Before: value(before), After: value(after)})
+		r.Values = append(r.Values, &controllerv1.DryRunValue{Name: name, Before: value(before), After: value(after)})
 	}
 }
 

@@ -58,9 +58,9 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 var validateOnly = protoreflect.ValueOfBool(true)
 
 // dryRunOf returns the dry run result in a reply.
-func dryRunOf(reply proto.Message) *controllerv1.Rehearsal {
+func dryRunOf(reply proto.Message) *controllerv1.DryRun {
 	m := reply.ProtoReflect()
-	r, _ := m.Get(m.Descriptor().Fields().ByName("rehearsal")).Message().Interface().(*controllerv1.Rehearsal)
+	r, _ := m.Get(m.Descriptor().Fields().ByName("dry_run")).Message().Interface().(*controllerv1.DryRun)
 	return r
 }
 

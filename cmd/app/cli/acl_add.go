@@ -30,7 +30,7 @@ func (f *finder) aclAdd() *cobra.Command {
 			}
 			return f.mutateSecurity(cmd, dryRun, "add ACLs", func(ctx context.Context, c securityClient) (outcome, error) {
 				resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: requestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
-				out := outcome{dryRun: resp.GetRehearsal()}
+				out := outcome{dryRun: resp.GetDryRun()}
 				if quorum, ok := c.(*client.Client); ok && err == nil { // a broker without an authorizer rejects the request itself
 					out.notes = f.enforcementNotes(ctx, quorum)
 				}

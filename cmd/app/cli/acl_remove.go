@@ -46,7 +46,7 @@ func (k *kafkaACLFlags) removals() ([]*controllerv1.AclFilter, error) {
 
 func removeACLs(ctx context.Context, c securityClient, filters []*controllerv1.AclFilter, dryRun bool) (outcome, error) {
 	resp, err := c.DeleteAcls(ctx, &controllerv1.DeleteAclsRequest{Context: requestContext("DeleteAcls"), Filters: filters, ValidateOnly: dryRun})
-	out := outcome{dryRun: resp.GetRehearsal()}
+	out := outcome{dryRun: resp.GetDryRun()}
 	for _, r := range resp.GetResults() {
 		if r.GetError() != nil {
 			out.items = append(out.items, item("filter", r.GetError()))

@@ -55,7 +55,7 @@ func (f *finder) holdCommand(hold metadatav1.BrokerHold, cmd *cobra.Command) *co
 			if err == nil {
 				noteHold(cmd, id, resp)
 			}
-			return outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), resp.GetError())}, dryRun: resp.GetRehearsal()}, err
+			return outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), resp.GetError())}, dryRun: resp.GetDryRun()}, err
 		}})
 	}
 	return dryRunFlag(cmd, &dryRun)

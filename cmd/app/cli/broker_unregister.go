@@ -32,7 +32,7 @@ will return, for example with an empty disk.`,
 				resp, err := c.UnregisterBroker(ctx, &controllerv1.UnregisterBrokerRequest{
 					Context: requestContext("UnregisterBroker"), BrokerId: id, ValidateOnly: dryRun, KeepCertificate: keepCertificate,
 				})
-				out := outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), resp.GetError())}, dryRun: resp.GetRehearsal()}
+				out := outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), resp.GetError())}, dryRun: resp.GetDryRun()}
 				if warning := resp.GetWarning(); warning != "" {
 					out.notes = append(out.notes, "warning: "+config.Printable(warning))
 				}

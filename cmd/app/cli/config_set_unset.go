@@ -105,12 +105,12 @@ func (f *finder) alterConfigs(target configTarget, changes []*controllerv1.Confi
 			Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
 		}
 		resp, err := c.AlterConfigs(ctx, req)
-		if r := resp.GetRehearsal(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
+		if r := resp.GetDryRun(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
 			r.Irreversible = append(r.Irreversible, f.deletions(ctx, r.GetRecords())...)
 		}
 		var out outcome
 		if !dryRun && err == nil {
-			for _, text := range resp.GetRehearsal().GetIrreversible() {
+			for _, text := range resp.GetDryRun().GetIrreversible() {
 				out.notes = append(out.notes, "warning: "+text)
 			}
 			req.ValidateOnly = false
@@ -122,7 +122,7 @@ func (f *finder) alterConfigs(target configTarget, changes []*controllerv1.Confi
 				out.notes = append(out.notes, target.warnings(changes)...)
 			}
 		}
-		out.dryRun = resp.GetRehearsal()
+		out.dryRun = resp.GetDryRun()
 		return out, err
 	}, sendViaBroker: func(ctx context.Context, b viaBroker, validateOnly bool) (out outcome, _ error) {
 		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(target.kind), ResourceName: target.name}

@@ -111,14 +111,14 @@ func dryRunViewOf(out outcome) dryRunView {
 	return view
 }
 
-func dryRunClusterOf(c *controllerv1.RehearsedCluster) dryRunCluster {
+func dryRunClusterOf(c *controllerv1.DryRunCluster) dryRunCluster {
 	return dryRunCluster{
 		Leaderless: c.GetLeaderless(), ActiveBrokers: c.GetActiveBrokers(), Controllers: c.GetControllers(),
 		QuorumMargin: c.GetQuorumMargin(), MinMargin: c.GetMinMargin(), Changed: c.GetChangedPartitions(),
 	}
 }
 
-func dryRunStateOf(s *controllerv1.RehearsedState) *dryRunState {
+func dryRunStateOf(s *controllerv1.DryRunState) *dryRunState {
 	if s == nil {
 		return nil
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 func TestDryRunShowsValuesBeforeAndAfter(t *testing.T) {
-	view := dryRunViewOf(outcome{dryRun: &controllerv1.Rehearsal{
-		Values: []*controllerv1.RehearsedValue{{Name: "retention.ms of topic orders", Before: "1000", After: "2000"}},
+	view := dryRunViewOf(outcome{dryRun: &controllerv1.DryRun{
+		Values: []*controllerv1.DryRunValue{{Name: "retention.ms of topic orders", Before: "1000", After: "2000"}},
 	}})
 	want := []string{"value", "retention.ms of topic orders: 1000 -> 2000"}
 	if lines := view.table().Lines; !slices.ContainsFunc(lines, func(line []string) bool { return slices.Equal(line, want) }) {
@@ -35,7 +35,7 @@ func TestDryRunNamesOnlyWhatChangesInAPartition(t *testing.T) {
 }
 
 func TestDryRunLeavesRecordsToTheJSONOutput(t *testing.T) {
-	view := dryRunViewOf(outcome{items: []itemOutcome{item("user ann", nil)}, dryRun: &controllerv1.Rehearsal{
+	view := dryRunViewOf(outcome{items: []itemOutcome{item("user ann", nil)}, dryRun: &controllerv1.DryRun{
 		Records: []*metadatav1.Record{{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: []byte("id")}}}},
 	}})
 	if table := fmt.Sprint(view.table().Lines); strings.Contains(table, "topic_id") || !strings.Contains(table, "user ann") || len(view.Records) != 1 {

@@ -64,7 +64,7 @@ func (f *finder) elect(cmd *cobra.Command, kind controllerv1.ElectionType, names
 	}
 	return f.mutate(cmd, dryRun, mutation{verb: "elect", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		resp, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{Context: requestContext("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun})
-		out := outcome{dryRun: resp.GetRehearsal()}
+		out := outcome{dryRun: resp.GetDryRun()}
 		for _, p := range resp.GetPartitions() {
 			out.items = append(out.items, item(partitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
 		}

@@ -30,7 +30,7 @@ func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpda
 			change := mutation{verb: verb, send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 				req := &controllerv1.UpdateFeaturesRequest{Context: requestContext("UpdateFeatures"), Updates: updates, ValidateOnly: dryRun}
 				resp, err := c.UpdateFeatures(ctx, req)
-				out := outcome{dryRun: resp.GetRehearsal()}
+				out := outcome{dryRun: resp.GetDryRun()}
 				for _, feature := range resp.GetFeatures() {
 					out.items = append(out.items, item("feature "+feature.GetName(), feature.GetError()))
 				}

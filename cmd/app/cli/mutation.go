@@ -28,7 +28,7 @@ type mutation struct {
 // outcome is the result of a mutation or of its dry run.
 type outcome struct {
 	items  []itemOutcome
-	dryRun *controllerv1.Rehearsal
+	dryRun *controllerv1.DryRun
 	// notes are printed to standard error.
 	notes []string
 }

@@ -53,7 +53,7 @@ active controller; without one, set tls.denied.peers. "skiff pki allow" undoes i
 			if err != nil {
 				return outcome{}, err
 			}
-			out := outcome{items: []itemOutcome{item(denial.GetName(), nil)}, dryRun: resp.GetRehearsal()}
+			out := outcome{items: []itemOutcome{item(denial.GetName(), nil)}, dryRun: resp.GetDryRun()}
 			if status, err := c.ActiveStatus(ctx); err == nil {
 				out.notes = denialNotes(denial, status)
 			}
@@ -129,7 +129,7 @@ To use the name again without its old certificates, issue a new one, and run
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return f.mutate(cmd, dryRun, mutation{verb: "allow", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 			resp, err := c.AllowCertificate(ctx, &controllerv1.AllowCertificateRequest{Context: requestContext("AllowCertificate"), Name: args[0], ValidateOnly: dryRun})
-			out := outcome{dryRun: resp.GetRehearsal()}
+			out := outcome{dryRun: resp.GetDryRun()}
 			if resp.GetChanged() {
 				out.items = []itemOutcome{item(args[0], nil)}
 			} else {

@@ -100,7 +100,7 @@ func alterQuotas(entity fsm.QuotaEntity, changes []*controllerv1.QuotaChange) mu
 		resp, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{
 			Context: requestContext("AlterClientQuotas"), ValidateOnly: dryRun, Entries: []*controllerv1.AlterQuotas{{Entity: entity.Proto(), Changes: changes}},
 		})
-		out := outcome{dryRun: resp.GetRehearsal()}
+		out := outcome{dryRun: resp.GetDryRun()}
 		for _, r := range resp.GetEntries() {
 			out.items = append(out.items, quotaItem(entity, r.GetError()))
 		}

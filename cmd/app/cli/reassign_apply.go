@@ -76,7 +76,7 @@ func alterReassignments(verb string, moves []*controllerv1.Reassignment) mutatio
 		resp, err := c.AlterReassignments(ctx, &controllerv1.AlterReassignmentsRequest{
 			Context: requestContext("AlterPartitionReassignments"), ValidateOnly: dryRun, Partitions: moves,
 		})
-		out := outcome{dryRun: resp.GetRehearsal()}
+		out := outcome{dryRun: resp.GetDryRun()}
 		for _, p := range resp.GetPartitions() {
 			out.items = append(out.items, item(partitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
 		}

@@ -38,6 +38,6 @@ func shown(t *metadatav1.DelegationToken) shownToken {
 
 func instantText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
-func expiryOutcome(id string, ms int64, dryRun *controllerv1.Rehearsal) outcome {
+func expiryOutcome(id string, ms int64, dryRun *controllerv1.DryRun) outcome {
 	return outcome{items: []itemOutcome{item(fmt.Sprintf("token %s expires at %s", id, instantText(ms)), nil)}, dryRun: dryRun}
 }

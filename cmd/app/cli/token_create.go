@@ -28,7 +28,7 @@ func (f *finder) tokenCreate() *cobra.Command {
 				return f.mutate(cmd, dryRun, mutation{verb: "create a delegation token", send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) {
 					req.Context = requestContext("CreateDelegationToken")
 					resp, err := c.CreateDelegationToken(ctx, req)
-					return outcome{items: []itemOutcome{item("token of "+owner, nil)}, dryRun: resp.GetRehearsal()}, err
+					return outcome{items: []itemOutcome{item("token of "+owner, nil)}, dryRun: resp.GetDryRun()}, err
 				}})
 			}
 			return f.withQuorum(cmd, "create a delegation token", func(ctx context.Context, c *client.Client) error {

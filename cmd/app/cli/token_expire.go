@@ -27,7 +27,7 @@ func (f *finder) tokenExpire() *cobra.Command {
 				resp, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
 					Context: requestContext("ExpireDelegationToken"), TokenId: args[0], ExpiryPeriodMs: period, ValidateOnly: dryRun,
 				})
-				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetRehearsal()), err
+				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetDryRun()), err
 			}})
 		},
 	}

@@ -19,7 +19,7 @@ func (f *finder) tokenRenew() *cobra.Command {
 				resp, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
 					Context: requestContext("RenewDelegationToken"), TokenId: args[0], RenewPeriodMs: period.Milliseconds(), ValidateOnly: dryRun,
 				})
-				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetRehearsal()), err
+				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetDryRun()), err
 			}})
 		},
 	}

@@ -74,7 +74,7 @@ func addPartitions(topic string, count int32) mutation {
 				out.notes = append(out.notes, fmt.Sprintf("partitions %v of topic %s existed before; their records are recovered from the brokers", back, t.GetName()))
 			}
 		}
-		out.dryRun = resp.GetRehearsal()
+		out.dryRun = resp.GetDryRun()
 		if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION {
 			err = advice.WithFix(advice.QuorumError("add partitions", err), "add the partitions in several smaller steps")
 		}

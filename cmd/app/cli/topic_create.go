@@ -108,7 +108,7 @@ func (f *finder) dryRunCreate(cmd *cobra.Command, names []string, partitions int
 		for _, t := range resp.GetTopics() {
 			out.items = append(out.items, item("topic "+t.GetName(), t.GetError()))
 		}
-		out.dryRun = resp.GetRehearsal()
+		out.dryRun = resp.GetDryRun()
 		return out, err
 	}})
 }

@@ -83,7 +83,7 @@ func (f *finder) dryRunDelete(cmd *cobra.Command, names []string) error {
 		for _, t := range resp.GetTopics() {
 			out.items = append(out.items, item(fmt.Sprintf("topic %s", t.GetName()), t.GetError()))
 		}
-		out.dryRun = resp.GetRehearsal()
+		out.dryRun = resp.GetDryRun()
 		return out, err
 	}})
 }

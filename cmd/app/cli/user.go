@@ -57,7 +57,7 @@ func (m *mechanismFlag) Set(text string) error {
 // alterScram sends requests that each change one credential, because a request may name a user only once (KIP-554).
 // The outcome omits deletions of credentials that do not exist.
 func alterScram(ctx context.Context, c securityClient, requests []*controllerv1.AlterScramCredentialsRequest, dryRun bool) (outcome, error) {
-	out := outcome{dryRun: &controllerv1.Rehearsal{}}
+	out := outcome{dryRun: &controllerv1.DryRun{}}
 	for _, req := range requests {
 		req.Context, req.ValidateOnly = requestContext("AlterUserScramCredentials"), dryRun
 		resp, err := c.AlterScramCredentials(ctx, req)
@@ -65,7 +65,7 @@ func alterScram(ctx context.Context, c securityClient, requests []*controllerv1.
 			return out, err
 		}
 		if dryRun {
-			proto.Merge(out.dryRun, resp.GetRehearsal())
+			proto.Merge(out.dryRun, resp.GetDryRun())
 		}
 		for _, r := range resp.GetResults() {
 			if r.GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_RESOURCE_NOT_FOUND {

@@ -666,8 +666,8 @@ type CreateTopicsResponse struct {
 	Topics []*CreateTopicResult `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// throttle_ms is how long the client should pause because of its controller_mutation_rate quota.
 	ThrottleMs    int32 `protobuf:"varint,4,opt,name=throttle_ms,json=throttleMs,proto3" json:"throttle_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -718,9 +718,9 @@ func (x *CreateTopicsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *CreateTopicsResponse) GetRehearsal() *Rehearsal {
+func (x *CreateTopicsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -949,8 +949,8 @@ type DeleteTopicsResponse struct {
 	Topics []*DeleteTopicResult `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// throttle_ms is how long the client should pause because of its controller_mutation_rate quota.
 	ThrottleMs    int32 `protobuf:"varint,4,opt,name=throttle_ms,json=throttleMs,proto3" json:"throttle_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1001,9 +1001,9 @@ func (x *DeleteTopicsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *DeleteTopicsResponse) GetRehearsal() *Rehearsal {
+func (x *DeleteTopicsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1215,8 +1215,8 @@ type ElectLeadersResponse struct {
 	Partitions []*ElectLeaderResult `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1265,9 +1265,9 @@ func (x *ElectLeadersResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *ElectLeadersResponse) GetRehearsal() *Rehearsal {
+func (x *ElectLeadersResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1416,8 +1416,8 @@ type UnregisterBrokerResponse struct {
 	Error *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// denied is the node name whose certificates were denied, if any.
 	Denied string `protobuf:"bytes,4,opt,name=denied,proto3" json:"denied,omitempty"`
 	// warning says why the broker's certificate could not be denied, and what to do instead.
@@ -1470,9 +1470,9 @@ func (x *UnregisterBrokerResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *UnregisterBrokerResponse) GetRehearsal() *Rehearsal {
+func (x *UnregisterBrokerResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1575,8 +1575,8 @@ type HoldBrokerResponse struct {
 	Already bool `protobuf:"varint,3,opt,name=already,proto3" json:"already,omitempty"`
 	// remaining_leaders is the number of partitions that the broker still leads because no other replica can.
 	RemainingLeaders int32 `protobuf:"varint,4,opt,name=remaining_leaders,json=remainingLeaders,proto3" json:"remaining_leaders,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,15,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1639,9 +1639,9 @@ func (x *HoldBrokerResponse) GetRemainingLeaders() int32 {
 	return 0
 }
 
-func (x *HoldBrokerResponse) GetRehearsal() *Rehearsal {
+func (x *HoldBrokerResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1739,8 +1739,8 @@ type RemoveBrokersResponse struct {
 	Skipped []int32 `protobuf:"varint,3,rep,packed,name=skipped,proto3" json:"skipped,omitempty"`
 	// warnings say which certificates cannot be denied, and what to do instead.
 	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,5,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1803,9 +1803,9 @@ func (x *RemoveBrokersResponse) GetWarnings() []string {
 	return nil
 }
 
-func (x *RemoveBrokersResponse) GetRehearsal() *Rehearsal {
+func (x *RemoveBrokersResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -2275,8 +2275,8 @@ type ApplyBalanceResponse struct {
 	Started *BalancePlan `protobuf:"bytes,2,opt,name=started,proto3" json:"started,omitempty"`
 	// remaining counts the suggested moves that did not begin. Repeat the request for them.
 	Remaining int32 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,4,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2332,9 +2332,9 @@ func (x *ApplyBalanceResponse) GetRemaining() int32 {
 	return 0
 }
 
-func (x *ApplyBalanceResponse) GetRehearsal() *Rehearsal {
+func (x *ApplyBalanceResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -2418,8 +2418,8 @@ type ConfirmLineageResponse struct {
 	Undeleted *UndeleteTopicResponse `protobuf:"bytes,5,opt,name=undeleted,proto3" json:"undeleted,omitempty"`
 	// undeleted_transactions is the same for __transaction_state.
 	UndeletedTransactions *UndeleteTopicResponse `protobuf:"bytes,6,opt,name=undeleted_transactions,json=undeletedTransactions,proto3" json:"undeleted_transactions,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,15,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2496,9 +2496,9 @@ func (x *ConfirmLineageResponse) GetUndeletedTransactions() *UndeleteTopicRespon
 	return nil
 }
 
-func (x *ConfirmLineageResponse) GetRehearsal() *Rehearsal {
+func (x *ConfirmLineageResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -3136,8 +3136,8 @@ type ElectAwaitingResponse struct {
 	// remaining is the number of partitions left over, because one request elects at most 5,000 leaders. Repeat the
 	// request for them.
 	Remaining int32 `protobuf:"varint,5,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,15,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3207,9 +3207,9 @@ func (x *ElectAwaitingResponse) GetRemaining() int32 {
 	return 0
 }
 
-func (x *ElectAwaitingResponse) GetRehearsal() *Rehearsal {
+func (x *ElectAwaitingResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -3565,8 +3565,8 @@ type UndeleteTopicResponse struct {
 	// thin_partitions lists the partitions that get fewer replicas than before, because too few brokers are
 	// available.
 	ThinPartitions []int32 `protobuf:"varint,9,rep,packed,name=thin_partitions,json=thinPartitions,proto3" json:"thin_partitions,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,15,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3664,9 +3664,9 @@ func (x *UndeleteTopicResponse) GetThinPartitions() []int32 {
 	return nil
 }
 
-func (x *UndeleteTopicResponse) GetRehearsal() *Rehearsal {
+func (x *UndeleteTopicResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -3879,8 +3879,8 @@ type AlterConfigsResponse struct {
 	Resources []*AlterConfigsResult `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3929,9 +3929,9 @@ func (x *AlterConfigsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *AlterConfigsResponse) GetRehearsal() *Rehearsal {
+func (x *AlterConfigsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -4144,8 +4144,8 @@ type CreatePartitionsResponse struct {
 	Topics []*CreatePartitionsResult `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// throttle_ms is how long the client should pause because of its controller_mutation_rate quota.
 	ThrottleMs    int32 `protobuf:"varint,4,opt,name=throttle_ms,json=throttleMs,proto3" json:"throttle_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4196,9 +4196,9 @@ func (x *CreatePartitionsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *CreatePartitionsResponse) GetRehearsal() *Rehearsal {
+func (x *CreatePartitionsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -4418,8 +4418,8 @@ type AlterReassignmentsResponse struct {
 	Partitions []*ReassignmentResult `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4468,9 +4468,9 @@ func (x *AlterReassignmentsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *AlterReassignmentsResponse) GetRehearsal() *Rehearsal {
+func (x *AlterReassignmentsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -4720,8 +4720,8 @@ type AlterClientQuotasResponse struct {
 	Entries []*AlterQuotasResult `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4770,9 +4770,9 @@ func (x *AlterClientQuotasResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *AlterClientQuotasResponse) GetRehearsal() *Rehearsal {
+func (x *AlterClientQuotasResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -4967,8 +4967,8 @@ type UpdateFeaturesResponse struct {
 	Features []*FeatureUpdateResult `protobuf:"bytes,1,rep,name=features,proto3" json:"features,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5017,9 +5017,9 @@ func (x *UpdateFeaturesResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *UpdateFeaturesResponse) GetRehearsal() *Rehearsal {
+func (x *UpdateFeaturesResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -5079,45 +5079,45 @@ func (x *FeatureUpdateResult) GetError() *Error {
 	return nil
 }
 
-// Rehearsal is the result of a dry run. The real request writes the same records if the metadata has not changed since.
-type Rehearsal struct {
+// DryRun is the result of a dry run. The real request writes the same records if the metadata has not changed since.
+type DryRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// metadata_offset that the request was decided on.
 	MetadataOffset int64 `protobuf:"varint,1,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	// records that it would have written, in their order.
 	Records []*v1.Record `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// partitions that would have changed, by topic and partition; at most 1,000 of them.
-	Partitions []*RehearsedPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*DryRunPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// partitions_changed is the total number of partitions that would change.
 	PartitionsChanged int32 `protobuf:"varint,4,opt,name=partitions_changed,json=partitionsChanged,proto3" json:"partitions_changed,omitempty"`
 	// brokers whose load would have changed, by broker id.
-	Brokers []*RehearsedBroker `protobuf:"bytes,5,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	Brokers []*DryRunBroker `protobuf:"bytes,5,rep,name=brokers,proto3" json:"brokers,omitempty"`
 	// before is the state of the cluster before the request.
-	Before *RehearsedCluster `protobuf:"bytes,6,opt,name=before,proto3" json:"before,omitempty"`
+	Before *DryRunCluster `protobuf:"bytes,6,opt,name=before,proto3" json:"before,omitempty"`
 	// after is the state of the cluster after the request.
-	After *RehearsedCluster `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`
+	After *DryRunCluster `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`
 	// irreversible describes the effects that cannot be undone.
 	Irreversible []string `protobuf:"bytes,8,rep,name=irreversible,proto3" json:"irreversible,omitempty"`
 	// values lists up to 1,000 configs, quotas, features and holds that would change, in record order.
-	Values        []*RehearsedValue `protobuf:"bytes,9,rep,name=values,proto3" json:"values,omitempty"`
+	Values        []*DryRunValue `protobuf:"bytes,9,rep,name=values,proto3" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Rehearsal) Reset() {
-	*x = Rehearsal{}
+func (x *DryRun) Reset() {
+	*x = DryRun{}
 	mi := &file_controller_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Rehearsal) String() string {
+func (x *DryRun) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Rehearsal) ProtoMessage() {}
+func (*DryRun) ProtoMessage() {}
 
-func (x *Rehearsal) ProtoReflect() protoreflect.Message {
+func (x *DryRun) ProtoReflect() protoreflect.Message {
 	mi := &file_controller_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -5129,76 +5129,76 @@ func (x *Rehearsal) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Rehearsal.ProtoReflect.Descriptor instead.
-func (*Rehearsal) Descriptor() ([]byte, []int) {
+// Deprecated: Use DryRun.ProtoReflect.Descriptor instead.
+func (*DryRun) Descriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
-func (x *Rehearsal) GetMetadataOffset() int64 {
+func (x *DryRun) GetMetadataOffset() int64 {
 	if x != nil {
 		return x.MetadataOffset
 	}
 	return 0
 }
 
-func (x *Rehearsal) GetRecords() []*v1.Record {
+func (x *DryRun) GetRecords() []*v1.Record {
 	if x != nil {
 		return x.Records
 	}
 	return nil
 }
 
-func (x *Rehearsal) GetPartitions() []*RehearsedPartition {
+func (x *DryRun) GetPartitions() []*DryRunPartition {
 	if x != nil {
 		return x.Partitions
 	}
 	return nil
 }
 
-func (x *Rehearsal) GetPartitionsChanged() int32 {
+func (x *DryRun) GetPartitionsChanged() int32 {
 	if x != nil {
 		return x.PartitionsChanged
 	}
 	return 0
 }
 
-func (x *Rehearsal) GetBrokers() []*RehearsedBroker {
+func (x *DryRun) GetBrokers() []*DryRunBroker {
 	if x != nil {
 		return x.Brokers
 	}
 	return nil
 }
 
-func (x *Rehearsal) GetBefore() *RehearsedCluster {
+func (x *DryRun) GetBefore() *DryRunCluster {
 	if x != nil {
 		return x.Before
 	}
 	return nil
 }
 
-func (x *Rehearsal) GetAfter() *RehearsedCluster {
+func (x *DryRun) GetAfter() *DryRunCluster {
 	if x != nil {
 		return x.After
 	}
 	return nil
 }
 
-func (x *Rehearsal) GetIrreversible() []string {
+func (x *DryRun) GetIrreversible() []string {
 	if x != nil {
 		return x.Irreversible
 	}
 	return nil
 }
 
-func (x *Rehearsal) GetValues() []*RehearsedValue {
+func (x *DryRun) GetValues() []*DryRunValue {
 	if x != nil {
 		return x.Values
 	}
 	return nil
 }
 
-// RehearsedValue is a value that a dry run would change, as text.
-type RehearsedValue struct {
+// DryRunValue is a value that a dry run would change, as text.
+type DryRunValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the value, such as "retention.ms of topic orders".
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5210,20 +5210,20 @@ type RehearsedValue struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RehearsedValue) Reset() {
-	*x = RehearsedValue{}
+func (x *DryRunValue) Reset() {
+	*x = DryRunValue{}
 	mi := &file_controller_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RehearsedValue) String() string {
+func (x *DryRunValue) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RehearsedValue) ProtoMessage() {}
+func (*DryRunValue) ProtoMessage() {}
 
-func (x *RehearsedValue) ProtoReflect() protoreflect.Message {
+func (x *DryRunValue) ProtoReflect() protoreflect.Message {
 	mi := &file_controller_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -5235,61 +5235,61 @@ func (x *RehearsedValue) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RehearsedValue.ProtoReflect.Descriptor instead.
-func (*RehearsedValue) Descriptor() ([]byte, []int) {
+// Deprecated: Use DryRunValue.ProtoReflect.Descriptor instead.
+func (*DryRunValue) Descriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
-func (x *RehearsedValue) GetName() string {
+func (x *DryRunValue) GetName() string {
 	if x != nil {
 		return x.Name
 	}
 	return ""
 }
 
-func (x *RehearsedValue) GetBefore() string {
+func (x *DryRunValue) GetBefore() string {
 	if x != nil {
 		return x.Before
 	}
 	return ""
 }
 
-func (x *RehearsedValue) GetAfter() string {
+func (x *DryRunValue) GetAfter() string {
 	if x != nil {
 		return x.After
 	}
 	return ""
 }
 
-// RehearsedPartition is a partition before and after.
-type RehearsedPartition struct {
+// DryRunPartition is a partition before and after.
+type DryRunPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic is the topic name.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// before the request; absent when the partition would be new.
-	Before *RehearsedState `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
+	Before *DryRunState `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
 	// after the request; absent when the partition would be gone.
-	After         *RehearsedState `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	After         *DryRunState `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RehearsedPartition) Reset() {
-	*x = RehearsedPartition{}
+func (x *DryRunPartition) Reset() {
+	*x = DryRunPartition{}
 	mi := &file_controller_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RehearsedPartition) String() string {
+func (x *DryRunPartition) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RehearsedPartition) ProtoMessage() {}
+func (*DryRunPartition) ProtoMessage() {}
 
-func (x *RehearsedPartition) ProtoReflect() protoreflect.Message {
+func (x *DryRunPartition) ProtoReflect() protoreflect.Message {
 	mi := &file_controller_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -5301,41 +5301,41 @@ func (x *RehearsedPartition) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RehearsedPartition.ProtoReflect.Descriptor instead.
-func (*RehearsedPartition) Descriptor() ([]byte, []int) {
+// Deprecated: Use DryRunPartition.ProtoReflect.Descriptor instead.
+func (*DryRunPartition) Descriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
-func (x *RehearsedPartition) GetTopic() string {
+func (x *DryRunPartition) GetTopic() string {
 	if x != nil {
 		return x.Topic
 	}
 	return ""
 }
 
-func (x *RehearsedPartition) GetPartitionId() int32 {
+func (x *DryRunPartition) GetPartitionId() int32 {
 	if x != nil {
 		return x.PartitionId
 	}
 	return 0
 }
 
-func (x *RehearsedPartition) GetBefore() *RehearsedState {
+func (x *DryRunPartition) GetBefore() *DryRunState {
 	if x != nil {
 		return x.Before
 	}
 	return nil
 }
 
-func (x *RehearsedPartition) GetAfter() *RehearsedState {
+func (x *DryRunPartition) GetAfter() *DryRunState {
 	if x != nil {
 		return x.After
 	}
 	return nil
 }
 
-// RehearsedState is the part of a partition's state that affects clients.
-type RehearsedState struct {
+// DryRunState is the part of a partition's state that affects clients.
+type DryRunState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// leader of the partition, -1 for none.
 	Leader int32 `protobuf:"varint,1,opt,name=leader,proto3" json:"leader,omitempty"`
@@ -5355,20 +5355,20 @@ type RehearsedState struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RehearsedState) Reset() {
-	*x = RehearsedState{}
+func (x *DryRunState) Reset() {
+	*x = DryRunState{}
 	mi := &file_controller_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RehearsedState) String() string {
+func (x *DryRunState) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RehearsedState) ProtoMessage() {}
+func (*DryRunState) ProtoMessage() {}
 
-func (x *RehearsedState) ProtoReflect() protoreflect.Message {
+func (x *DryRunState) ProtoReflect() protoreflect.Message {
 	mi := &file_controller_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -5380,62 +5380,62 @@ func (x *RehearsedState) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RehearsedState.ProtoReflect.Descriptor instead.
-func (*RehearsedState) Descriptor() ([]byte, []int) {
+// Deprecated: Use DryRunState.ProtoReflect.Descriptor instead.
+func (*DryRunState) Descriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
-func (x *RehearsedState) GetLeader() int32 {
+func (x *DryRunState) GetLeader() int32 {
 	if x != nil {
 		return x.Leader
 	}
 	return 0
 }
 
-func (x *RehearsedState) GetReplicas() []int32 {
+func (x *DryRunState) GetReplicas() []int32 {
 	if x != nil {
 		return x.Replicas
 	}
 	return nil
 }
 
-func (x *RehearsedState) GetIsr() []int32 {
+func (x *DryRunState) GetIsr() []int32 {
 	if x != nil {
 		return x.Isr
 	}
 	return nil
 }
 
-func (x *RehearsedState) GetAdding() []int32 {
+func (x *DryRunState) GetAdding() []int32 {
 	if x != nil {
 		return x.Adding
 	}
 	return nil
 }
 
-func (x *RehearsedState) GetRemoving() []int32 {
+func (x *DryRunState) GetRemoving() []int32 {
 	if x != nil {
 		return x.Removing
 	}
 	return nil
 }
 
-func (x *RehearsedState) GetRacks() int32 {
+func (x *DryRunState) GetRacks() int32 {
 	if x != nil {
 		return x.Racks
 	}
 	return 0
 }
 
-func (x *RehearsedState) GetMargin() int32 {
+func (x *DryRunState) GetMargin() int32 {
 	if x != nil {
 		return x.Margin
 	}
 	return 0
 }
 
-// RehearsedBroker is the load of a broker before and after.
-type RehearsedBroker struct {
+// DryRunBroker is the load of a broker before and after.
+type DryRunBroker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_id of the broker.
 	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
@@ -5453,20 +5453,20 @@ type RehearsedBroker struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RehearsedBroker) Reset() {
-	*x = RehearsedBroker{}
+func (x *DryRunBroker) Reset() {
+	*x = DryRunBroker{}
 	mi := &file_controller_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RehearsedBroker) String() string {
+func (x *DryRunBroker) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RehearsedBroker) ProtoMessage() {}
+func (*DryRunBroker) ProtoMessage() {}
 
-func (x *RehearsedBroker) ProtoReflect() protoreflect.Message {
+func (x *DryRunBroker) ProtoReflect() protoreflect.Message {
 	mi := &file_controller_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -5478,55 +5478,55 @@ func (x *RehearsedBroker) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RehearsedBroker.ProtoReflect.Descriptor instead.
-func (*RehearsedBroker) Descriptor() ([]byte, []int) {
+// Deprecated: Use DryRunBroker.ProtoReflect.Descriptor instead.
+func (*DryRunBroker) Descriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
-func (x *RehearsedBroker) GetBrokerId() int32 {
+func (x *DryRunBroker) GetBrokerId() int32 {
 	if x != nil {
 		return x.BrokerId
 	}
 	return 0
 }
 
-func (x *RehearsedBroker) GetRack() string {
+func (x *DryRunBroker) GetRack() string {
 	if x != nil {
 		return x.Rack
 	}
 	return ""
 }
 
-func (x *RehearsedBroker) GetLeadersBefore() int32 {
+func (x *DryRunBroker) GetLeadersBefore() int32 {
 	if x != nil {
 		return x.LeadersBefore
 	}
 	return 0
 }
 
-func (x *RehearsedBroker) GetLeadersAfter() int32 {
+func (x *DryRunBroker) GetLeadersAfter() int32 {
 	if x != nil {
 		return x.LeadersAfter
 	}
 	return 0
 }
 
-func (x *RehearsedBroker) GetReplicasBefore() int32 {
+func (x *DryRunBroker) GetReplicasBefore() int32 {
 	if x != nil {
 		return x.ReplicasBefore
 	}
 	return 0
 }
 
-func (x *RehearsedBroker) GetReplicasAfter() int32 {
+func (x *DryRunBroker) GetReplicasAfter() int32 {
 	if x != nil {
 		return x.ReplicasAfter
 	}
 	return 0
 }
 
-// RehearsedCluster is the state of the cluster as a whole.
-type RehearsedCluster struct {
+// DryRunCluster is the state of the cluster as a whole.
+type DryRunCluster struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// leaderless partitions.
 	Leaderless int32 `protobuf:"varint,1,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
@@ -5544,20 +5544,20 @@ type RehearsedCluster struct {
 	sizeCache         protoimpl.SizeCache
 }
 
-func (x *RehearsedCluster) Reset() {
-	*x = RehearsedCluster{}
+func (x *DryRunCluster) Reset() {
+	*x = DryRunCluster{}
 	mi := &file_controller_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RehearsedCluster) String() string {
+func (x *DryRunCluster) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RehearsedCluster) ProtoMessage() {}
+func (*DryRunCluster) ProtoMessage() {}
 
-func (x *RehearsedCluster) ProtoReflect() protoreflect.Message {
+func (x *DryRunCluster) ProtoReflect() protoreflect.Message {
 	mi := &file_controller_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -5569,47 +5569,47 @@ func (x *RehearsedCluster) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RehearsedCluster.ProtoReflect.Descriptor instead.
-func (*RehearsedCluster) Descriptor() ([]byte, []int) {
+// Deprecated: Use DryRunCluster.ProtoReflect.Descriptor instead.
+func (*DryRunCluster) Descriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
-func (x *RehearsedCluster) GetLeaderless() int32 {
+func (x *DryRunCluster) GetLeaderless() int32 {
 	if x != nil {
 		return x.Leaderless
 	}
 	return 0
 }
 
-func (x *RehearsedCluster) GetActiveBrokers() int32 {
+func (x *DryRunCluster) GetActiveBrokers() int32 {
 	if x != nil {
 		return x.ActiveBrokers
 	}
 	return 0
 }
 
-func (x *RehearsedCluster) GetControllers() int32 {
+func (x *DryRunCluster) GetControllers() int32 {
 	if x != nil {
 		return x.Controllers
 	}
 	return 0
 }
 
-func (x *RehearsedCluster) GetQuorumMargin() int32 {
+func (x *DryRunCluster) GetQuorumMargin() int32 {
 	if x != nil {
 		return x.QuorumMargin
 	}
 	return 0
 }
 
-func (x *RehearsedCluster) GetMinMargin() int32 {
+func (x *DryRunCluster) GetMinMargin() int32 {
 	if x != nil {
 		return x.MinMargin
 	}
 	return 0
 }
 
-func (x *RehearsedCluster) GetChangedPartitions() int32 {
+func (x *DryRunCluster) GetChangedPartitions() int32 {
 	if x != nil {
 		return x.ChangedPartitions
 	}
@@ -5869,11 +5869,11 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\vTopicConfig\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xd2\x01\n" +
+	"\x06_value\"\xca\x01\n" +
 	"\x14CreateTopicsResponse\x128\n" +
 	"\x06topics\x18\x01 \x03(\v2 .controller.v1.CreateTopicResultR\x06topics\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\x12\x1f\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\x12\x1f\n" +
 	"\vthrottle_ms\x18\x04 \x01(\x05R\n" +
 	"throttleMs\"\xfa\x01\n" +
 	"\x11CreateTopicResult\x12\x12\n" +
@@ -5889,11 +5889,11 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"?\n" +
 	"\x0eDeletableTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\fR\atopicId\"\xd2\x01\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\"\xca\x01\n" +
 	"\x14DeleteTopicsResponse\x128\n" +
 	"\x06topics\x18\x01 \x03(\v2 .controller.v1.DeleteTopicResultR\x06topics\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\x12\x1f\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\x12\x1f\n" +
 	"\vthrottle_ms\x18\x04 \x01(\x05R\n" +
 	"throttleMs\"n\n" +
 	"\x11DeleteTopicResult\x12\x12\n" +
@@ -5909,13 +5909,13 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"I\n" +
 	"\x0eTopicPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
-	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\"\xb9\x01\n" +
+	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\"\xb1\x01\n" +
 	"\x14ElectLeadersResponse\x12@\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2 .controller.v1.ElectLeaderResultR\n" +
 	"partitions\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"x\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"x\n" +
 	"\x11ElectLeaderResult\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
@@ -5924,37 +5924,37 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x1b\n" +
 	"\tbroker_id\x18\x02 \x01(\x05R\bbrokerId\x12#\n" +
 	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12)\n" +
-	"\x10keep_certificate\x18\x04 \x01(\bR\x0fkeepCertificate\"\xd9\x01\n" +
+	"\x10keep_certificate\x18\x04 \x01(\bR\x0fkeepCertificate\"\xd1\x01\n" +
 	"\x18UnregisterBrokerResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\x12\x16\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\x12\x16\n" +
 	"\x06denied\x18\x04 \x01(\tR\x06denied\x12\x18\n" +
 	"\awarning\x18\x05 \x01(\tR\awarning\"\xbb\x01\n" +
 	"\x11HoldBrokerRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x1b\n" +
 	"\tbroker_id\x18\x02 \x01(\x05R\bbrokerId\x12+\n" +
 	"\x04hold\x18\x03 \x01(\x0e2\x17.metadata.v1.BrokerHoldR\x04hold\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\xe8\x01\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\xe0\x01\n" +
 	"\x12HoldBrokerResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12'\n" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x18\n" +
 	"\aalready\x18\x03 \x01(\bR\aalready\x12+\n" +
-	"\x11remaining_leaders\x18\x04 \x01(\x05R\x10remainingLeaders\x126\n" +
-	"\trehearsal\x18\x0f \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xd6\x01\n" +
+	"\x11remaining_leaders\x18\x04 \x01(\x05R\x10remainingLeaders\x12.\n" +
+	"\adry_run\x18\x0f \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\xd6\x01\n" +
 	"\x14RemoveBrokersRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x1d\n" +
 	"\n" +
 	"broker_ids\x18\x02 \x03(\x05R\tbrokerIds\x12)\n" +
 	"\x10keep_certificate\x18\x03 \x01(\bR\x0fkeepCertificate\x12\x16\n" +
 	"\x06cancel\x18\x04 \x01(\bR\x06cancel\x12#\n" +
-	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xde\x01\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xd6\x01\n" +
 	"\x15RemoveBrokersResponse\x12'\n" +
 	"\x0fmetadata_offset\x18\x01 \x01(\x03R\x0emetadataOffset\x12.\n" +
 	"\x04plan\x18\x02 \x01(\v2\x1a.controller.v1.BalancePlanR\x04plan\x12\x18\n" +
 	"\askipped\x18\x03 \x03(\x05R\askipped\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x126\n" +
-	"\trehearsal\x18\x05 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\x93\x01\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12.\n" +
+	"\adry_run\x18\x05 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\x93\x01\n" +
 	"\vBalancePlan\x120\n" +
 	"\x05moves\x18\x01 \x03(\v2\x1a.controller.v1.BalanceMoveR\x05moves\x12\x1b\n" +
 	"\tnum_moves\x18\x02 \x01(\x05R\bnumMoves\x12\x14\n" +
@@ -5989,24 +5989,24 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\"s\n" +
 	"\x13ApplyBalanceRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\xcb\x01\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\xc3\x01\n" +
 	"\x14ApplyBalanceResponse\x12'\n" +
 	"\x0fmetadata_offset\x18\x01 \x01(\x03R\x0emetadataOffset\x124\n" +
 	"\astarted\x18\x02 \x01(\v2\x1a.controller.v1.BalancePlanR\astarted\x12\x1c\n" +
-	"\tremaining\x18\x03 \x01(\x05R\tremaining\x126\n" +
-	"\trehearsal\x18\x04 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xa7\x01\n" +
+	"\tremaining\x18\x03 \x01(\x05R\tremaining\x12.\n" +
+	"\adry_run\x18\x04 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\xa7\x01\n" +
 	"\x15ConfirmLineageRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x120\n" +
 	"\alineage\x18\x02 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xfc\x02\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xf4\x02\n" +
 	"\x16ConfirmLineageResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12'\n" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x18\n" +
 	"\aalready\x18\x03 \x01(\bR\aalready\x12\x1a\n" +
 	"\bawaiting\x18\x04 \x01(\x05R\bawaiting\x12B\n" +
 	"\tundeleted\x18\x05 \x01(\v2$.controller.v1.UndeleteTopicResponseR\tundeleted\x12[\n" +
-	"\x16undeleted_transactions\x18\x06 \x01(\v2$.controller.v1.UndeleteTopicResponseR\x15undeletedTransactions\x126\n" +
-	"\trehearsal\x18\x0f \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"N\n" +
+	"\x16undeleted_transactions\x18\x06 \x01(\v2$.controller.v1.UndeleteTopicResponseR\x15undeletedTransactions\x12.\n" +
+	"\adry_run\x18\x0f \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"N\n" +
 	"\x13ListAwaitingRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\"\xbb\x03\n" +
 	"\x14ListAwaitingResponse\x120\n" +
@@ -6064,14 +6064,14 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"partitions\x18\x02 \x03(\v2\x1d.controller.v1.TopicPartitionR\n" +
 	"partitions\x12\x10\n" +
 	"\x03now\x18\x03 \x01(\bR\x03now\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\xbd\x02\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\xb5\x02\n" +
 	"\x15ElectAwaitingResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12=\n" +
 	"\telections\x18\x02 \x03(\v2\x1f.controller.v1.RecoveryElectionR\telections\x12:\n" +
 	"\arefused\x18\x03 \x03(\v2 .controller.v1.ElectLeaderResultR\arefused\x12'\n" +
 	"\x0fmetadata_offset\x18\x04 \x01(\x03R\x0emetadataOffset\x12\x1c\n" +
-	"\tremaining\x18\x05 \x01(\x05R\tremaining\x126\n" +
-	"\trehearsal\x18\x0f \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"L\n" +
+	"\tremaining\x18\x05 \x01(\x05R\tremaining\x12.\n" +
+	"\adry_run\x18\x0f \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"L\n" +
 	"\x11ListStraysRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\"p\n" +
 	"\x12ListStraysResponse\x121\n" +
@@ -6094,7 +6094,7 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\xa6\x03\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\x9e\x03\n" +
 	"\x15UndeleteTopicResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x12\n" +
@@ -6104,8 +6104,8 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x0fmetadata_offset\x18\x06 \x01(\x03R\x0emetadataOffset\x12'\n" +
 	"\x0fdropped_configs\x18\a \x03(\tR\x0edroppedConfigs\x12-\n" +
 	"\x12replication_factor\x18\b \x01(\x05R\x11replicationFactor\x12'\n" +
-	"\x0fthin_partitions\x18\t \x03(\x05R\x0ethinPartitions\x126\n" +
-	"\trehearsal\x18\x0f \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xb6\x01\n" +
+	"\x0fthin_partitions\x18\t \x03(\x05R\x0ethinPartitions\x12.\n" +
+	"\adry_run\x18\x0f \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\xb6\x01\n" +
 	"\x13AlterConfigsRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12A\n" +
 	"\tresources\x18\x02 \x03(\v2#.controller.v1.AlterConfigsResourceR\tresources\x12#\n" +
@@ -6119,11 +6119,11 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12<\n" +
 	"\toperation\x18\x02 \x01(\x0e2\x1e.controller.v1.ConfigOperationR\toperation\x12\x19\n" +
 	"\x05value\x18\x03 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xb8\x01\n" +
+	"\x06_value\"\xb0\x01\n" +
 	"\x14AlterConfigsResponse\x12?\n" +
 	"\tresources\x18\x01 \x03(\v2!.controller.v1.AlterConfigsResultR\tresources\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"h\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"h\n" +
 	"\x12AlterConfigsResult\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\x05R\x04type\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12*\n" +
@@ -6136,11 +6136,11 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\x12\x1a\n" +
 	"\bassigned\x18\x03 \x01(\bR\bassigned\x128\n" +
-	"\vassignments\x18\x04 \x03(\v2\x16.metadata.v1.BrokerIDsR\vassignments\"\xdb\x01\n" +
+	"\vassignments\x18\x04 \x03(\v2\x16.metadata.v1.BrokerIDsR\vassignments\"\xd3\x01\n" +
 	"\x18CreatePartitionsResponse\x12=\n" +
 	"\x06topics\x18\x01 \x03(\v2%.controller.v1.CreatePartitionsResultR\x06topics\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\x12\x1f\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\x12\x1f\n" +
 	"\vthrottle_ms\x18\x04 \x01(\x05R\n" +
 	"throttleMs\"t\n" +
 	"\x16CreatePartitionsResult\x12\x12\n" +
@@ -6157,13 +6157,13 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\fReassignment\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x122\n" +
-	"\breplicas\x18\x03 \x01(\v2\x16.metadata.v1.BrokerIDsR\breplicas\"\xc0\x01\n" +
+	"\breplicas\x18\x03 \x01(\v2\x16.metadata.v1.BrokerIDsR\breplicas\"\xb8\x01\n" +
 	"\x1aAlterReassignmentsResponse\x12A\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2!.controller.v1.ReassignmentResultR\n" +
 	"partitions\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"y\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"y\n" +
 	"\x12ReassignmentResult\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
@@ -6178,11 +6178,11 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\vQuotaChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\x01H\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xb8\x01\n" +
+	"\x06_value\"\xb0\x01\n" +
 	"\x19AlterClientQuotasResponse\x12:\n" +
 	"\aentries\x18\x01 \x03(\v2 .controller.v1.AlterQuotasResultR\aentries\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"q\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"q\n" +
 	"\x11AlterQuotasResult\x120\n" +
 	"\x06entity\x18\x01 \x03(\v2\x18.metadata.v1.QuotaEntityR\x06entity\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xb3\x01\n" +
@@ -6193,51 +6193,51 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\rFeatureUpdate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\x05R\x05level\x124\n" +
-	"\x04type\x18\x03 \x01(\x0e2 .controller.v1.FeatureUpdateTypeR\x04type\"\xb9\x01\n" +
+	"\x04type\x18\x03 \x01(\x0e2 .controller.v1.FeatureUpdateTypeR\x04type\"\xb1\x01\n" +
 	"\x16UpdateFeaturesResponse\x12>\n" +
 	"\bfeatures\x18\x01 \x03(\v2\".controller.v1.FeatureUpdateResultR\bfeatures\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"U\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"U\n" +
 	"\x13FeatureUpdateResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xda\x03\n" +
-	"\tRehearsal\x12'\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xc8\x03\n" +
+	"\x06DryRun\x12'\n" +
 	"\x0fmetadata_offset\x18\x01 \x01(\x03R\x0emetadataOffset\x12-\n" +
-	"\arecords\x18\x02 \x03(\v2\x13.metadata.v1.RecordR\arecords\x12A\n" +
+	"\arecords\x18\x02 \x03(\v2\x13.metadata.v1.RecordR\arecords\x12>\n" +
 	"\n" +
-	"partitions\x18\x03 \x03(\v2!.controller.v1.RehearsedPartitionR\n" +
+	"partitions\x18\x03 \x03(\v2\x1e.controller.v1.DryRunPartitionR\n" +
 	"partitions\x12-\n" +
-	"\x12partitions_changed\x18\x04 \x01(\x05R\x11partitionsChanged\x128\n" +
-	"\abrokers\x18\x05 \x03(\v2\x1e.controller.v1.RehearsedBrokerR\abrokers\x127\n" +
-	"\x06before\x18\x06 \x01(\v2\x1f.controller.v1.RehearsedClusterR\x06before\x125\n" +
-	"\x05after\x18\a \x01(\v2\x1f.controller.v1.RehearsedClusterR\x05after\x12\"\n" +
-	"\firreversible\x18\b \x03(\tR\firreversible\x125\n" +
-	"\x06values\x18\t \x03(\v2\x1d.controller.v1.RehearsedValueR\x06values\"R\n" +
-	"\x0eRehearsedValue\x12\x12\n" +
+	"\x12partitions_changed\x18\x04 \x01(\x05R\x11partitionsChanged\x125\n" +
+	"\abrokers\x18\x05 \x03(\v2\x1b.controller.v1.DryRunBrokerR\abrokers\x124\n" +
+	"\x06before\x18\x06 \x01(\v2\x1c.controller.v1.DryRunClusterR\x06before\x122\n" +
+	"\x05after\x18\a \x01(\v2\x1c.controller.v1.DryRunClusterR\x05after\x12\"\n" +
+	"\firreversible\x18\b \x03(\tR\firreversible\x122\n" +
+	"\x06values\x18\t \x03(\v2\x1a.controller.v1.DryRunValueR\x06values\"O\n" +
+	"\vDryRunValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\"\xb9\x01\n" +
-	"\x12RehearsedPartition\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\"\xb0\x01\n" +
+	"\x0fDryRunPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
-	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x125\n" +
-	"\x06before\x18\x03 \x01(\v2\x1d.controller.v1.RehearsedStateR\x06before\x123\n" +
-	"\x05after\x18\x04 \x01(\v2\x1d.controller.v1.RehearsedStateR\x05after\"\xb8\x01\n" +
-	"\x0eRehearsedState\x12\x16\n" +
+	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x122\n" +
+	"\x06before\x18\x03 \x01(\v2\x1a.controller.v1.DryRunStateR\x06before\x120\n" +
+	"\x05after\x18\x04 \x01(\v2\x1a.controller.v1.DryRunStateR\x05after\"\xb5\x01\n" +
+	"\vDryRunState\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\x05R\x06leader\x12\x1a\n" +
 	"\breplicas\x18\x02 \x03(\x05R\breplicas\x12\x10\n" +
 	"\x03isr\x18\x03 \x03(\x05R\x03isr\x12\x16\n" +
 	"\x06adding\x18\x04 \x03(\x05R\x06adding\x12\x1a\n" +
 	"\bremoving\x18\x05 \x03(\x05R\bremoving\x12\x14\n" +
 	"\x05racks\x18\x06 \x01(\x05R\x05racks\x12\x16\n" +
-	"\x06margin\x18\a \x01(\x05R\x06margin\"\xde\x01\n" +
-	"\x0fRehearsedBroker\x12\x1b\n" +
+	"\x06margin\x18\a \x01(\x05R\x06margin\"\xdb\x01\n" +
+	"\fDryRunBroker\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x12\n" +
 	"\x04rack\x18\x02 \x01(\tR\x04rack\x12%\n" +
 	"\x0eleaders_before\x18\x03 \x01(\x05R\rleadersBefore\x12#\n" +
 	"\rleaders_after\x18\x04 \x01(\x05R\fleadersAfter\x12'\n" +
 	"\x0freplicas_before\x18\x05 \x01(\x05R\x0ereplicasBefore\x12%\n" +
-	"\x0ereplicas_after\x18\x06 \x01(\x05R\rreplicasAfter\"\xee\x01\n" +
-	"\x10RehearsedCluster\x12\x1e\n" +
+	"\x0ereplicas_after\x18\x06 \x01(\x05R\rreplicasAfter\"\xeb\x01\n" +
+	"\rDryRunCluster\x12\x1e\n" +
 	"\n" +
 	"leaderless\x18\x01 \x01(\x05R\n" +
 	"leaderless\x12%\n" +
@@ -6391,12 +6391,12 @@ var file_controller_v1_admin_proto_goTypes = []any{
 	(*FeatureUpdate)(nil),              // 68: controller.v1.FeatureUpdate
 	(*UpdateFeaturesResponse)(nil),     // 69: controller.v1.UpdateFeaturesResponse
 	(*FeatureUpdateResult)(nil),        // 70: controller.v1.FeatureUpdateResult
-	(*Rehearsal)(nil),                  // 71: controller.v1.Rehearsal
-	(*RehearsedValue)(nil),             // 72: controller.v1.RehearsedValue
-	(*RehearsedPartition)(nil),         // 73: controller.v1.RehearsedPartition
-	(*RehearsedState)(nil),             // 74: controller.v1.RehearsedState
-	(*RehearsedBroker)(nil),            // 75: controller.v1.RehearsedBroker
-	(*RehearsedCluster)(nil),           // 76: controller.v1.RehearsedCluster
+	(*DryRun)(nil),                     // 71: controller.v1.DryRun
+	(*DryRunValue)(nil),                // 72: controller.v1.DryRunValue
+	(*DryRunPartition)(nil),            // 73: controller.v1.DryRunPartition
+	(*DryRunState)(nil),                // 74: controller.v1.DryRunState
+	(*DryRunBroker)(nil),               // 75: controller.v1.DryRunBroker
+	(*DryRunCluster)(nil),              // 76: controller.v1.DryRunCluster
 	(*DiagnoseRequest)(nil),            // 77: controller.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),           // 78: controller.v1.DiagnoseResponse
 	(*LeaderlessPartition)(nil),        // 79: controller.v1.LeaderlessPartition
@@ -6420,30 +6420,30 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	8,   // 5: controller.v1.CreatableTopic.assignments:type_name -> controller.v1.ReplicaAssignment
 	9,   // 6: controller.v1.CreatableTopic.configs:type_name -> controller.v1.TopicConfig
 	11,  // 7: controller.v1.CreateTopicsResponse.topics:type_name -> controller.v1.CreateTopicResult
-	71,  // 8: controller.v1.CreateTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 8: controller.v1.CreateTopicsResponse.dry_run:type_name -> controller.v1.DryRun
 	81,  // 9: controller.v1.CreateTopicResult.error:type_name -> controller.v1.Error
 	9,   // 10: controller.v1.CreateTopicResult.configs:type_name -> controller.v1.TopicConfig
 	3,   // 11: controller.v1.DeleteTopicsRequest.context:type_name -> controller.v1.RequestContext
 	13,  // 12: controller.v1.DeleteTopicsRequest.topics:type_name -> controller.v1.DeletableTopic
 	15,  // 13: controller.v1.DeleteTopicsResponse.topics:type_name -> controller.v1.DeleteTopicResult
-	71,  // 14: controller.v1.DeleteTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 14: controller.v1.DeleteTopicsResponse.dry_run:type_name -> controller.v1.DryRun
 	81,  // 15: controller.v1.DeleteTopicResult.error:type_name -> controller.v1.Error
 	3,   // 16: controller.v1.ElectLeadersRequest.context:type_name -> controller.v1.RequestContext
 	0,   // 17: controller.v1.ElectLeadersRequest.type:type_name -> controller.v1.ElectionType
 	17,  // 18: controller.v1.ElectLeadersRequest.partitions:type_name -> controller.v1.TopicPartition
 	19,  // 19: controller.v1.ElectLeadersResponse.partitions:type_name -> controller.v1.ElectLeaderResult
-	71,  // 20: controller.v1.ElectLeadersResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 20: controller.v1.ElectLeadersResponse.dry_run:type_name -> controller.v1.DryRun
 	81,  // 21: controller.v1.ElectLeaderResult.error:type_name -> controller.v1.Error
 	3,   // 22: controller.v1.UnregisterBrokerRequest.context:type_name -> controller.v1.RequestContext
 	81,  // 23: controller.v1.UnregisterBrokerResponse.error:type_name -> controller.v1.Error
-	71,  // 24: controller.v1.UnregisterBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 24: controller.v1.UnregisterBrokerResponse.dry_run:type_name -> controller.v1.DryRun
 	3,   // 25: controller.v1.HoldBrokerRequest.context:type_name -> controller.v1.RequestContext
 	82,  // 26: controller.v1.HoldBrokerRequest.hold:type_name -> metadata.v1.BrokerHold
 	81,  // 27: controller.v1.HoldBrokerResponse.error:type_name -> controller.v1.Error
-	71,  // 28: controller.v1.HoldBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 28: controller.v1.HoldBrokerResponse.dry_run:type_name -> controller.v1.DryRun
 	3,   // 29: controller.v1.RemoveBrokersRequest.context:type_name -> controller.v1.RequestContext
 	26,  // 30: controller.v1.RemoveBrokersResponse.plan:type_name -> controller.v1.BalancePlan
-	71,  // 31: controller.v1.RemoveBrokersResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 31: controller.v1.RemoveBrokersResponse.dry_run:type_name -> controller.v1.DryRun
 	27,  // 32: controller.v1.BalancePlan.moves:type_name -> controller.v1.BalanceMove
 	83,  // 33: controller.v1.BalanceMove.reason:type_name -> metadata.v1.Reason
 	3,   // 34: controller.v1.DescribeBalanceRequest.context:type_name -> controller.v1.RequestContext
@@ -6451,13 +6451,13 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	30,  // 36: controller.v1.DescribeBalanceResponse.departures:type_name -> controller.v1.BrokerDeparture
 	3,   // 37: controller.v1.ApplyBalanceRequest.context:type_name -> controller.v1.RequestContext
 	26,  // 38: controller.v1.ApplyBalanceResponse.started:type_name -> controller.v1.BalancePlan
-	71,  // 39: controller.v1.ApplyBalanceResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 39: controller.v1.ApplyBalanceResponse.dry_run:type_name -> controller.v1.DryRun
 	3,   // 40: controller.v1.ConfirmLineageRequest.context:type_name -> controller.v1.RequestContext
 	84,  // 41: controller.v1.ConfirmLineageRequest.lineage:type_name -> metadata.v1.LineageID
 	81,  // 42: controller.v1.ConfirmLineageResponse.error:type_name -> controller.v1.Error
 	48,  // 43: controller.v1.ConfirmLineageResponse.undeleted:type_name -> controller.v1.UndeleteTopicResponse
 	48,  // 44: controller.v1.ConfirmLineageResponse.undeleted_transactions:type_name -> controller.v1.UndeleteTopicResponse
-	71,  // 45: controller.v1.ConfirmLineageResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 45: controller.v1.ConfirmLineageResponse.dry_run:type_name -> controller.v1.DryRun
 	3,   // 46: controller.v1.ListAwaitingRequest.context:type_name -> controller.v1.RequestContext
 	84,  // 47: controller.v1.ListAwaitingResponse.lineage:type_name -> metadata.v1.LineageID
 	39,  // 48: controller.v1.ListAwaitingResponse.partitions:type_name -> controller.v1.AwaitingPartition
@@ -6470,55 +6470,55 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	81,  // 55: controller.v1.ElectAwaitingResponse.error:type_name -> controller.v1.Error
 	40,  // 56: controller.v1.ElectAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
 	19,  // 57: controller.v1.ElectAwaitingResponse.refused:type_name -> controller.v1.ElectLeaderResult
-	71,  // 58: controller.v1.ElectAwaitingResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 58: controller.v1.ElectAwaitingResponse.dry_run:type_name -> controller.v1.DryRun
 	3,   // 59: controller.v1.ListStraysRequest.context:type_name -> controller.v1.RequestContext
 	45,  // 60: controller.v1.ListStraysResponse.topics:type_name -> controller.v1.StrayTopic
 	46,  // 61: controller.v1.StrayTopic.replicas:type_name -> controller.v1.StrayTopicReplica
 	38,  // 62: controller.v1.StrayTopicReplica.report:type_name -> controller.v1.ReplicaReport
 	3,   // 63: controller.v1.UndeleteTopicRequest.context:type_name -> controller.v1.RequestContext
 	81,  // 64: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
-	71,  // 65: controller.v1.UndeleteTopicResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 65: controller.v1.UndeleteTopicResponse.dry_run:type_name -> controller.v1.DryRun
 	3,   // 66: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
 	50,  // 67: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
 	51,  // 68: controller.v1.AlterConfigsResource.changes:type_name -> controller.v1.ConfigChange
 	1,   // 69: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
 	53,  // 70: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
-	71,  // 71: controller.v1.AlterConfigsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 71: controller.v1.AlterConfigsResponse.dry_run:type_name -> controller.v1.DryRun
 	81,  // 72: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
 	3,   // 73: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
 	55,  // 74: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
 	85,  // 75: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
 	57,  // 76: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
-	71,  // 77: controller.v1.CreatePartitionsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 77: controller.v1.CreatePartitionsResponse.dry_run:type_name -> controller.v1.DryRun
 	81,  // 78: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
 	3,   // 79: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
 	59,  // 80: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
 	85,  // 81: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
 	61,  // 82: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
-	71,  // 83: controller.v1.AlterReassignmentsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 83: controller.v1.AlterReassignmentsResponse.dry_run:type_name -> controller.v1.DryRun
 	81,  // 84: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
 	3,   // 85: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
 	63,  // 86: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
 	86,  // 87: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
 	64,  // 88: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
 	66,  // 89: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
-	71,  // 90: controller.v1.AlterClientQuotasResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 90: controller.v1.AlterClientQuotasResponse.dry_run:type_name -> controller.v1.DryRun
 	86,  // 91: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
 	81,  // 92: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
 	3,   // 93: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
 	68,  // 94: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
 	2,   // 95: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
 	70,  // 96: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
-	71,  // 97: controller.v1.UpdateFeaturesResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	71,  // 97: controller.v1.UpdateFeaturesResponse.dry_run:type_name -> controller.v1.DryRun
 	81,  // 98: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
-	87,  // 99: controller.v1.Rehearsal.records:type_name -> metadata.v1.Record
-	73,  // 100: controller.v1.Rehearsal.partitions:type_name -> controller.v1.RehearsedPartition
-	75,  // 101: controller.v1.Rehearsal.brokers:type_name -> controller.v1.RehearsedBroker
-	76,  // 102: controller.v1.Rehearsal.before:type_name -> controller.v1.RehearsedCluster
-	76,  // 103: controller.v1.Rehearsal.after:type_name -> controller.v1.RehearsedCluster
-	72,  // 104: controller.v1.Rehearsal.values:type_name -> controller.v1.RehearsedValue
-	74,  // 105: controller.v1.RehearsedPartition.before:type_name -> controller.v1.RehearsedState
-	74,  // 106: controller.v1.RehearsedPartition.after:type_name -> controller.v1.RehearsedState
+	87,  // 99: controller.v1.DryRun.records:type_name -> metadata.v1.Record
+	73,  // 100: controller.v1.DryRun.partitions:type_name -> controller.v1.DryRunPartition
+	75,  // 101: controller.v1.DryRun.brokers:type_name -> controller.v1.DryRunBroker
+	76,  // 102: controller.v1.DryRun.before:type_name -> controller.v1.DryRunCluster
+	76,  // 103: controller.v1.DryRun.after:type_name -> controller.v1.DryRunCluster
+	72,  // 104: controller.v1.DryRun.values:type_name -> controller.v1.DryRunValue
+	74,  // 105: controller.v1.DryRunPartition.before:type_name -> controller.v1.DryRunState
+	74,  // 106: controller.v1.DryRunPartition.after:type_name -> controller.v1.DryRunState
 	3,   // 107: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
 	79,  // 108: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
 	38,  // 109: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport

@@ -93,8 +93,8 @@ type CreateAclsResponse struct {
 	Results []*CreateAclResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,9 +143,9 @@ func (x *CreateAclsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *CreateAclsResponse) GetRehearsal() *Rehearsal {
+func (x *CreateAclsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -367,8 +367,8 @@ type DeleteAclsResponse struct {
 	Results []*DeleteAclsResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -417,9 +417,9 @@ func (x *DeleteAclsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *DeleteAclsResponse) GetRehearsal() *Rehearsal {
+func (x *DeleteAclsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -806,8 +806,8 @@ type AlterScramCredentialsResponse struct {
 	Results []*ScramResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,9 +856,9 @@ func (x *AlterScramCredentialsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *AlterScramCredentialsResponse) GetRehearsal() *Rehearsal {
+func (x *AlterScramCredentialsResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1183,8 +1183,8 @@ type CreateDelegationTokenResponse struct {
 	Hmac []byte `protobuf:"bytes,2,opt,name=hmac,proto3" json:"hmac,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,3,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,4,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1240,9 +1240,9 @@ func (x *CreateDelegationTokenResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *CreateDelegationTokenResponse) GetRehearsal() *Rehearsal {
+func (x *CreateDelegationTokenResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1336,8 +1336,8 @@ type RenewDelegationTokenResponse struct {
 	ExpiryTimeMs int64 `protobuf:"varint,1,opt,name=expiry_time_ms,json=expiryTimeMs,proto3" json:"expiry_time_ms,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,9 +1386,9 @@ func (x *RenewDelegationTokenResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *RenewDelegationTokenResponse) GetRehearsal() *Rehearsal {
+func (x *RenewDelegationTokenResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1482,8 +1482,8 @@ type ExpireDelegationTokenResponse struct {
 	ExpiryTimeMs int64 `protobuf:"varint,1,opt,name=expiry_time_ms,json=expiryTimeMs,proto3" json:"expiry_time_ms,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1532,9 +1532,9 @@ func (x *ExpireDelegationTokenResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *ExpireDelegationTokenResponse) GetRehearsal() *Rehearsal {
+func (x *ExpireDelegationTokenResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1738,8 +1738,8 @@ type DenyCertificateResponse struct {
 	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1788,9 +1788,9 @@ func (x *DenyCertificateResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *DenyCertificateResponse) GetRehearsal() *Rehearsal {
+func (x *DenyCertificateResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -1866,8 +1866,8 @@ type AllowCertificateResponse struct {
 	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// dry_run is what the request would change. It is set only with validate_only.
+	DryRun        *DryRun `protobuf:"bytes,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1916,9 +1916,9 @@ func (x *AllowCertificateResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-func (x *AllowCertificateResponse) GetRehearsal() *Rehearsal {
+func (x *AllowCertificateResponse) GetDryRun() *DryRun {
 	if x != nil {
-		return x.Rehearsal
+		return x.DryRun
 	}
 	return nil
 }
@@ -2032,11 +2032,11 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"\x11CreateAclsRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x129\n" +
 	"\aentries\x18\x02 \x03(\v2\x1f.metadata.v1.AccessControlEntryR\aentries\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xaf\x01\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xa7\x01\n" +
 	"\x12CreateAclsResponse\x128\n" +
 	"\aresults\x18\x01 \x03(\v2\x1e.controller.v1.CreateAclResultR\aresults\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"=\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"=\n" +
 	"\x0fCreateAclResult\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xa0\x02\n" +
 	"\tAclFilter\x12#\n" +
@@ -2056,11 +2056,11 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"\x11DeleteAclsRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x122\n" +
 	"\afilters\x18\x02 \x03(\v2\x18.controller.v1.AclFilterR\afilters\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xb0\x01\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xa8\x01\n" +
 	"\x12DeleteAclsResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.controller.v1.DeleteAclsResultR\aresults\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"y\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"y\n" +
 	"\x10DeleteAclsResult\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x129\n" +
 	"\aentries\x18\x02 \x03(\v2\x1f.metadata.v1.AccessControlEntryR\aentries\"|\n" +
@@ -2087,11 +2087,11 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"iterations\x18\x03 \x01(\x05R\n" +
 	"iterations\x12\x17\n" +
 	"\x04salt\x18\x04 \x01(\fB\x03\x80\x01\x01R\x04salt\x12,\n" +
-	"\x0fsalted_password\x18\x05 \x01(\fB\x03\x80\x01\x01R\x0esaltedPassword\"\xb6\x01\n" +
+	"\x0fsalted_password\x18\x05 \x01(\fB\x03\x80\x01\x01R\x0esaltedPassword\"\xae\x01\n" +
 	"\x1dAlterScramCredentialsResponse\x124\n" +
 	"\aresults\x18\x01 \x03(\v2\x1a.controller.v1.ScramResultR\aresults\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"M\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"M\n" +
 	"\vScramResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"l\n" +
@@ -2112,32 +2112,32 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x1a\n" +
 	"\brenewers\x18\x03 \x03(\tR\brenewers\x12&\n" +
 	"\x0fmax_lifetime_ms\x18\x04 \x01(\x03R\rmaxLifetimeMs\x12#\n" +
-	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xcd\x01\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xc5\x01\n" +
 	"\x1dCreateDelegationTokenResponse\x122\n" +
 	"\x05token\x18\x01 \x01(\v2\x1c.metadata.v1.DelegationTokenR\x05token\x12\x17\n" +
 	"\x04hmac\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04hmac\x12'\n" +
-	"\x0fmetadata_offset\x18\x03 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x04 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xd7\x01\n" +
+	"\x0fmetadata_offset\x18\x03 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x04 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\xd7\x01\n" +
 	"\x1bRenewDelegationTokenRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x17\n" +
 	"\x04hmac\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04hmac\x12\x19\n" +
 	"\btoken_id\x18\x03 \x01(\tR\atokenId\x12&\n" +
 	"\x0frenew_period_ms\x18\x04 \x01(\x03R\rrenewPeriodMs\x12#\n" +
-	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xa5\x01\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\x9d\x01\n" +
 	"\x1cRenewDelegationTokenResponse\x12$\n" +
 	"\x0eexpiry_time_ms\x18\x01 \x01(\x03R\fexpiryTimeMs\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xda\x01\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\xda\x01\n" +
 	"\x1cExpireDelegationTokenRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x17\n" +
 	"\x04hmac\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04hmac\x12\x19\n" +
 	"\btoken_id\x18\x03 \x01(\tR\atokenId\x12(\n" +
 	"\x10expiry_period_ms\x18\x04 \x01(\x03R\x0eexpiryPeriodMs\x12#\n" +
-	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\xa6\x01\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"\x9e\x01\n" +
 	"\x1dExpireDelegationTokenResponse\x12$\n" +
 	"\x0eexpiry_time_ms\x18\x01 \x01(\x03R\fexpiryTimeMs\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\x8b\x01\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\x8b\x01\n" +
 	"\x1bListDelegationTokensRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x16\n" +
 	"\x06owners\x18\x02 \x03(\tR\x06owners\x12\x1b\n" +
@@ -2149,19 +2149,19 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"\x16DenyCertificateRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x126\n" +
 	"\x06denial\x18\x02 \x01(\v2\x1e.metadata.v1.DeniedCertificateR\x06denial\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x94\x01\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x8c\x01\n" +
 	"\x17DenyCertificateResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\x8b\x01\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"\x8b\x01\n" +
 	"\x17AllowCertificateRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x95\x01\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x8d\x01\n" +
 	"\x18AllowCertificateResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"X\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12.\n" +
+	"\adry_run\x18\x03 \x01(\v2\x15.controller.v1.DryRunR\x06dryRun\"X\n" +
 	"\x1dListDeniedCertificatesRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\"\x83\x01\n" +
 	"\x1eListDeniedCertificatesResponse\x128\n" +
@@ -2230,7 +2230,7 @@ var file_controller_v1_security_proto_goTypes = []any{
 	(*ListDeniedCertificatesResponse)(nil), // 30: controller.v1.ListDeniedCertificatesResponse
 	(*RequestContext)(nil),                 // 31: controller.v1.RequestContext
 	(*v1.AccessControlEntry)(nil),          // 32: metadata.v1.AccessControlEntry
-	(*Rehearsal)(nil),                      // 33: controller.v1.Rehearsal
+	(*DryRun)(nil),                         // 33: controller.v1.DryRun
 	(*Error)(nil),                          // 34: controller.v1.Error
 	(*v1.DelegationToken)(nil),             // 35: metadata.v1.DelegationToken
 	(*v1.DeniedCertificate)(nil),           // 36: metadata.v1.DeniedCertificate
@@ -2239,12 +2239,12 @@ var file_controller_v1_security_proto_depIdxs = []int32{
 	31, // 0: controller.v1.CreateAclsRequest.context:type_name -> controller.v1.RequestContext
 	32, // 1: controller.v1.CreateAclsRequest.entries:type_name -> metadata.v1.AccessControlEntry
 	2,  // 2: controller.v1.CreateAclsResponse.results:type_name -> controller.v1.CreateAclResult
-	33, // 3: controller.v1.CreateAclsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 3: controller.v1.CreateAclsResponse.dry_run:type_name -> controller.v1.DryRun
 	34, // 4: controller.v1.CreateAclResult.error:type_name -> controller.v1.Error
 	31, // 5: controller.v1.DeleteAclsRequest.context:type_name -> controller.v1.RequestContext
 	3,  // 6: controller.v1.DeleteAclsRequest.filters:type_name -> controller.v1.AclFilter
 	6,  // 7: controller.v1.DeleteAclsResponse.results:type_name -> controller.v1.DeleteAclsResult
-	33, // 8: controller.v1.DeleteAclsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 8: controller.v1.DeleteAclsResponse.dry_run:type_name -> controller.v1.DryRun
 	34, // 9: controller.v1.DeleteAclsResult.error:type_name -> controller.v1.Error
 	32, // 10: controller.v1.DeleteAclsResult.entries:type_name -> metadata.v1.AccessControlEntry
 	31, // 11: controller.v1.ListAclsRequest.context:type_name -> controller.v1.RequestContext
@@ -2254,24 +2254,24 @@ var file_controller_v1_security_proto_depIdxs = []int32{
 	10, // 15: controller.v1.AlterScramCredentialsRequest.deletions:type_name -> controller.v1.ScramDeletion
 	11, // 16: controller.v1.AlterScramCredentialsRequest.upsertions:type_name -> controller.v1.ScramUpsertion
 	13, // 17: controller.v1.AlterScramCredentialsResponse.results:type_name -> controller.v1.ScramResult
-	33, // 18: controller.v1.AlterScramCredentialsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 18: controller.v1.AlterScramCredentialsResponse.dry_run:type_name -> controller.v1.DryRun
 	34, // 19: controller.v1.ScramResult.error:type_name -> controller.v1.Error
 	31, // 20: controller.v1.ListScramCredentialsRequest.context:type_name -> controller.v1.RequestContext
 	16, // 21: controller.v1.ListScramCredentialsResponse.credentials:type_name -> controller.v1.ScramCredentialInfo
 	31, // 22: controller.v1.CreateDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
 	35, // 23: controller.v1.CreateDelegationTokenResponse.token:type_name -> metadata.v1.DelegationToken
-	33, // 24: controller.v1.CreateDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 24: controller.v1.CreateDelegationTokenResponse.dry_run:type_name -> controller.v1.DryRun
 	31, // 25: controller.v1.RenewDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
-	33, // 26: controller.v1.RenewDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 26: controller.v1.RenewDelegationTokenResponse.dry_run:type_name -> controller.v1.DryRun
 	31, // 27: controller.v1.ExpireDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
-	33, // 28: controller.v1.ExpireDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 28: controller.v1.ExpireDelegationTokenResponse.dry_run:type_name -> controller.v1.DryRun
 	31, // 29: controller.v1.ListDelegationTokensRequest.context:type_name -> controller.v1.RequestContext
 	35, // 30: controller.v1.ListDelegationTokensResponse.tokens:type_name -> metadata.v1.DelegationToken
 	31, // 31: controller.v1.DenyCertificateRequest.context:type_name -> controller.v1.RequestContext
 	36, // 32: controller.v1.DenyCertificateRequest.denial:type_name -> metadata.v1.DeniedCertificate
-	33, // 33: controller.v1.DenyCertificateResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 33: controller.v1.DenyCertificateResponse.dry_run:type_name -> controller.v1.DryRun
 	31, // 34: controller.v1.AllowCertificateRequest.context:type_name -> controller.v1.RequestContext
-	33, // 35: controller.v1.AllowCertificateResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	33, // 35: controller.v1.AllowCertificateResponse.dry_run:type_name -> controller.v1.DryRun
 	31, // 36: controller.v1.ListDeniedCertificatesRequest.context:type_name -> controller.v1.RequestContext
 	36, // 37: controller.v1.ListDeniedCertificatesResponse.denials:type_name -> metadata.v1.DeniedCertificate
 	0,  // 38: controller.v1.SecurityService.CreateAcls:input_type -> controller.v1.CreateAclsRequest
