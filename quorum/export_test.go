@@ -53,7 +53,7 @@ func SmallFeed(cfg *Config, entries int) { cfg.feed.MaxEntries = entries }
 func NeverFills(cfg *Config) { cfg.backfillInterval = never }
 
 // FillsLate makes the copy of the history take much longer than a learner needs to vote.
-func FillsLate(cfg *Config) { cfg.backfillInterval = 20 * time.Second }
+func FillsLate(cfg *Config) { cfg.backfillInterval = time.Minute }
 
 // TransferUnchecked starts a leadership transfer as if the target had failed right after it was checked.
 func (n *Node) TransferUnchecked(nodeID int32) error {

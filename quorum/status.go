@@ -104,6 +104,9 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	if s.History != nil && s.History.Fault != nil {
 		out.HistoryError = strings.ToValidUTF8(s.History.Fault.Error(), "?")
 	}
+	if s.History != nil && s.History.Next > s.History.First {
+		out.HistoryFirstOffset = &s.History.First
+	}
 	if s.Archive != nil && s.Archive.Failing {
 		out.ArchiveError = strings.ToValidUTF8(s.Archive.LastError, "?")
 	}
@@ -127,7 +130,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		out.SecondQuorum, out.RolledBack = m.successor.secondQuorumText(), m.rollback.reason()
 		out.DiskStalled, out.PeerProblems = m.watchdog.reason(), m.peers.problemsProto()
 		out.MisdirectedClient = m.misdirected.recent()
-		out.Learners, out.CopyingHistory = m.peers.serversProto(raft.Nonvoter), m.history.backfill.CopyingPrefix()
+		out.Learners = m.peers.serversProto(raft.Nonvoter)
 		if s.Active {
 			out.Membership = m.voters.membershipProto(m.voters.state(), fsm.QuorumVoter{})
 		}

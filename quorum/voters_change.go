@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 
@@ -53,10 +54,13 @@ func (v *voters) changeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumReq
 	if err != nil {
 		return nil, v.peers.refusalOf(err)
 	}
+	resp := v.describeChange(result.State, change.Target)
+	if warning := v.historyWarning(ctx, result.State); warning != "" {
+		resp.Warning = strings.TrimSuffix(warning+"; "+resp.Warning, "; ")
+	}
 	if result.Changed && !change.DryRun {
 		v.wake.set()
 	}
-	resp := v.describeChange(result.State, change.Target)
 	resp.Changed, resp.MetadataOffset = result.Changed, offset
 	return resp, nil
 }

@@ -28,10 +28,6 @@ const (
 	reachTimeout = 2 * time.Second
 )
 
-// errCopyingHistory is the result of a learner that has passed all other checks. Its vote would allow the removal of old
-// voters, which may have the only copies of the history.
-var errCopyingHistory = errors.New("copying the history")
-
 // checkRound holds the results of one round of readiness checks. It is immutable.
 type checkRound struct {
 	started time.Time
@@ -65,7 +61,7 @@ func (v *voters) checkMembers(s membership.State, previous *checkRound) *checkRo
 	errs := inParallel(s.Members, func(who membership.Member) error { return v.checkMemberReady(ctx, s, who, previous.nextOffset) })
 	for i, who := range s.Members {
 		result := checkResult{role: who.Role, err: errs[i], since: round.started}
-		if last, ok := previous.results[who.ID]; ok && (last.err == nil || errors.Is(last.err, errCopyingHistory)) && last.role == who.Role {
+		if last, ok := previous.results[who.ID]; ok && last.err == nil && last.role == who.Role {
 			result.since = last.since
 		}
 		round.results[who.ID] = result
@@ -96,21 +92,9 @@ func (v *voters) checkMemberReady(ctx context.Context, s membership.State, who m
 	case !who.Healthy || st.GetNextMetadataOffset() < nextOffset:
 		return v.catchingUp(peer, st)
 	case who.Role == membership.Learner:
-		if err := v.checkConnections(ctx, s, found); err != nil {
-			return err
-		}
-		if st.GetCopyingHistory() && !isVoteUrgent(s) {
-			return errCopyingHistory
-		}
+		return v.checkConnections(ctx, s, found)
 	}
 	return nil
-}
-
-// isVoteUrgent reports whether a learner must not wait for the history. That is so if a voter has failed, or if the vote
-// lets the quorum tolerate one more failure. For example, two voters remain after a failed one was removed.
-func isVoteUrgent(s membership.State) bool {
-	_, leaving := s.Find(func(m membership.Member) bool { return m.Leaving })
-	return s.HealthyVoters() < s.Voters() || s.Voters()%2 == 0 && !leaving
 }
 
 // catchingUp describes the progress of a member that is behind.

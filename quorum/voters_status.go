@@ -2,7 +2,9 @@ package quorum
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -96,6 +98,37 @@ func (v *voters) describeChange(s membership.State, target fsm.QuorumVoter) *quo
 		resp.Warning = fmt.Sprintf("%d voters tolerate no more failures than %d; choose an odd number", n, n-1)
 	}
 	return resp
+}
+
+// historyWarning returns a warning if a leaving member has older history than all that stay. A new node copies the
+// history in the background, and a removal does not wait for that.
+func (v *voters) historyWarning(ctx context.Context, s membership.State) string {
+	if s.Count(func(m membership.Member) bool { return m.Leaving && m.Healthy }) == 0 {
+		return ""
+	}
+	var addresses []string
+	for _, who := range s.Members {
+		if who.Healthy {
+			addresses = append(addresses, v.peers.publicAddress(transport.PeerID(who.ID)))
+		}
+	}
+	answers, _ := v.peers.fetchStatuses(ctx, addresses) // a node that does not respond cannot serve its copy
+	holder, oldest, kept := int32(0), int64(math.MaxInt64), v.machine.image.Load().NextOffset()
+	for _, a := range answers {
+		target, _ := s.Target(a.status.GetNodeId())
+		switch first := a.status.HistoryFirstOffset; {
+		case first == nil || !s.Has(membership.ID(a.peer())):
+		case target.ID == membership.ID(a.peer()):
+			kept = min(kept, *first)
+		case *first < oldest:
+			holder, oldest = a.status.GetNodeId(), *first
+		}
+	}
+	if oldest >= kept {
+		return ""
+	}
+	return fmt.Sprintf("node %d has the only copy of the history before metadata offset %d, and new nodes can copy it "+
+		"only until that node leaves; keep its directory until `skiff history` shows those changes", holder, kept)
 }
 
 func describeStep(step membership.Step) string {

@@ -54,8 +54,6 @@ type Backfiller struct {
 	cfg BackfillConfig
 	// refused counts responses that failed verification.
 	refused atomic.Uint64
-	// prefixDeadline is set during the first attempt of CopyPrefix. CopyingPrefix is false after that time.
-	prefixDeadline atomic.Pointer[time.Time]
 
 	// mu guards the following. It is not held across I/O.
 	mu sync.Mutex

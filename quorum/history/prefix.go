@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -19,11 +18,10 @@ const prefixAttemptsMax = 10
 
 // CopyPrefix copies the history that the peers have before the start of this node's. It is for a node that joined a
 // running quorum, whose own history starts at the leader's snapshot. Without it, replacing all nodes would lose the
-// history.
+// history. The node's vote does not wait for the copy, because the history is only a diagnostic.
 //
 // It returns when no peer has older entries, after prefixAttemptsMax failures, or when ctx is done.
 func (f *Backfiller) CopyPrefix(ctx context.Context) {
-	f.prefixDeadline.Store(new(time.Now().Add(fillTimeout)))
 	var err error
 	for failures := 0; failures < prefixAttemptsMax; {
 		if !sleep.For(ctx, f.cfg.Interval<<failures) {
@@ -38,20 +36,12 @@ func (f *Backfiller) CopyPrefix(ctx context.Context) {
 				err = errors.Join(err, fmt.Errorf("node %d: %w", p.NodeID, failed))
 			}
 		}
-		f.prefixDeadline.Store(nil)
 		if err == nil {
 			return
 		}
 		failures++
 	}
 	f.cfg.Logger.Warn("could not copy older history from all peers; the next start will try again", "error", err)
-}
-
-// CopyingPrefix reports whether the first attempt of CopyPrefix is still running. A change of voters waits for that, so
-// the result is true for at most fillTimeout, and never while the history cannot be written.
-func (f *Backfiller) CopyingPrefix() bool {
-	deadline := f.prefixDeadline.Load()
-	return deadline != nil && time.Now().Before(*deadline) && f.cfg.Recorder.Fault() == nil
 }
 
 // copyPrefixFrom treats the range between the peer's oldest image and this node's as a hole. So the entries are

@@ -121,11 +121,10 @@ func TestReplaceShowsWhatItWaitsFor(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
 		f, old := finderOf(c), c.Others(c.Active())[0]
-		slowDown(t, c, old, 5*time.Second)
 		n := c.Add(old.ID)
 		runWithProgress(t, f, (*finder).quorumReplace, term.File, ids([]int32{n.ID})+"@"+n.Addr)
 	})
-	expectFrame(t, term, `node 10\d  \ds\n    it votes, and is still copying the history\n$`, "(the change is recorded.*\n)?node 10\\d votes with directory .*\n")
+	expectFrame(t, term, `node 10\d  \ds\n    it votes after keeping up for 4s\n$`, "(the change is recorded.*\n)?node 10\\d votes with directory .*\n")
 }
 
 func TestRestoreShowsItsBytesAndSteps(t *testing.T) {

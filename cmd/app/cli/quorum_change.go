@@ -85,11 +85,10 @@ func (q *quorumChange) send(ctx context.Context) (err error) {
 func (q *quorumChange) await(ctx context.Context) (err error) {
 	id, progress := q.req.GetNodeId(), output.ProgressOf(q.f.stderr)
 	defer progress.Clear()
-	show := func(waiting string) { progress.Update(output.Task{Name: fmt.Sprint("node ", id), Detail: waiting}) }
 	explain := sync.OnceFunc(func() { fmt.Fprintln(q.f.stderr, "the change is recorded; Ctrl-C ends only the wait") })
 	q.resp.After, err = q.client.AwaitQuorumChange(ctx, id, q.resp, func(waiting string) {
 		explain()
-		show(waiting)
+		progress.Update(output.Task{Name: fmt.Sprint("node ", id), Detail: waiting})
 	})
 	if err != nil {
 		return q.exitError(err)
@@ -97,7 +96,6 @@ func (q *quorumChange) await(ctx context.Context) (err error) {
 	for _, m := range q.resp.GetAfter().GetMembers() {
 		if bytes.Equal(m.GetDirectoryId(), q.resp.GetDirectoryId()) {
 			q.awaitReady(ctx, m.GetAddress())
-			q.awaitHistory(ctx, m.GetAddress(), show)
 		}
 	}
 	return nil
@@ -111,20 +109,6 @@ func (q *quorumChange) awaitReady(ctx context.Context, address string) {
 		if status, err := q.client.QuorumStatus(ctx, address); err != nil || status.GetReady() || !awaitNextPoll(ctx) {
 			return
 		}
-	}
-}
-
-// awaitHistory waits while a new voter copies the history, because the operator may stop the next old node after this
-// command. The change itself is done, so neither a failed request nor a timeout is an error.
-func (q *quorumChange) awaitHistory(ctx context.Context, address string, show func(waiting string)) {
-	copying := func() bool {
-		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-		defer cancel()
-		status, err := q.client.QuorumStatus(ctx, address)
-		return err == nil && status.GetCopyingHistory()
-	}
-	for copying() && awaitNextPoll(ctx) {
-		show("it votes, and is still copying the history")
 	}
 }
 

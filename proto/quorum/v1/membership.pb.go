@@ -256,7 +256,7 @@ type ChangeQuorumResponse struct {
 	After *Membership `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
 	// steps lead from now to after.
 	Steps []string `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`
-	// warning is set if the resulting number of voters is a poor choice.
+	// warning is set if the resulting number of voters is a poor choice, or if the only copy of a history leaves.
 	Warning       string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -549,8 +549,6 @@ type StatusResponse struct {
 	PeerProblems []*PeerProblem `protobuf:"bytes,56,rep,name=peer_problems,json=peerProblems,proto3" json:"peer_problems,omitempty"`
 	// certificate_expires_ms is the end of the validity of the node's certificate in Unix milliseconds, or 0 without TLS.
 	CertificateExpiresMs int64 `protobuf:"varint,57,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
-	// copying_history is true while a new node makes its first attempt to copy the older history from its peers.
-	CopyingHistory bool `protobuf:"varint,70,opt,name=copying_history,json=copyingHistory,proto3" json:"copying_history,omitempty"`
 	// tls is unset if controller.tls is off.
 	Tls *TLSStatus `protobuf:"bytes,90,opt,name=tls,proto3" json:"tls,omitempty"`
 	// not_registered explains why the node cannot register its address, or is empty.
@@ -573,8 +571,10 @@ type StatusResponse struct {
 	ArchiveError string `protobuf:"bytes,96,opt,name=archive_error,json=archiveError,proto3" json:"archive_error,omitempty"`
 	// misdirected_client is the address of a Kafka client that took this node for a broker in the last minute, or empty.
 	MisdirectedClient string `protobuf:"bytes,97,opt,name=misdirected_client,json=misdirectedClient,proto3" json:"misdirected_client,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// history_first_offset is the metadata offset at which the node's history starts. It is absent without a history.
+	HistoryFirstOffset *int64 `protobuf:"varint,98,opt,name=history_first_offset,json=historyFirstOffset,proto3,oneof" json:"history_first_offset,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -838,13 +838,6 @@ func (x *StatusResponse) GetCertificateExpiresMs() int64 {
 	return 0
 }
 
-func (x *StatusResponse) GetCopyingHistory() bool {
-	if x != nil {
-		return x.CopyingHistory
-	}
-	return false
-}
-
 func (x *StatusResponse) GetTls() *TLSStatus {
 	if x != nil {
 		return x.Tls
@@ -920,6 +913,13 @@ func (x *StatusResponse) GetMisdirectedClient() string {
 		return x.MisdirectedClient
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetHistoryFirstOffset() int64 {
+	if x != nil && x.HistoryFirstOffset != nil {
+		return *x.HistoryFirstOffset
+	}
+	return 0
 }
 
 // Observer describes a broker's progress in the metadata log, based on its heartbeats.
@@ -2279,7 +2279,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x8a\r\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xb7\r\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -2317,8 +2317,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\atime_ms\x185 \x01(\x03R\x06timeMs\x12!\n" +
 	"\fdisk_stalled\x186 \x01(\tR\vdiskStalled\x12;\n" +
 	"\rpeer_problems\x188 \x03(\v2\x16.quorum.v1.PeerProblemR\fpeerProblems\x124\n" +
-	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12'\n" +
-	"\x0fcopying_history\x18F \x01(\bR\x0ecopyingHistory\x12&\n" +
+	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12&\n" +
 	"\x03tls\x18Z \x01(\v2\x14.quorum.v1.TLSStatusR\x03tls\x12%\n" +
 	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
 	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x12%\n" +
@@ -2330,7 +2329,9 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x05wiped\x18H \x01(\bR\x05wiped\x12#\n" +
 	"\rhistory_error\x18_ \x01(\tR\fhistoryError\x12#\n" +
 	"\rarchive_error\x18` \x01(\tR\farchiveError\x12-\n" +
-	"\x12misdirected_client\x18a \x01(\tR\x11misdirectedClientJ\x04\b\x1a\x10\x1b\"\xdf\x01\n" +
+	"\x12misdirected_client\x18a \x01(\tR\x11misdirectedClient\x125\n" +
+	"\x14history_first_offset\x18b \x01(\x03H\x00R\x12historyFirstOffset\x88\x01\x01B\x17\n" +
+	"\x15_history_first_offsetJ\x04\bF\x10GJ\x04\b\x1a\x10\x1b\"\xdf\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +
@@ -2576,6 +2577,7 @@ func file_quorum_v1_quorum_proto_init() {
 	file_quorum_v1_join_proto_init()
 	file_quorum_v1_membership_proto_init()
 	file_quorum_v1_quorum_proto_msgTypes[1].OneofWrappers = []any{}
+	file_quorum_v1_quorum_proto_msgTypes[4].OneofWrappers = []any{}
 	file_quorum_v1_quorum_proto_msgTypes[18].OneofWrappers = []any{}
 	file_quorum_v1_quorum_proto_msgTypes[19].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Begin)(nil),
