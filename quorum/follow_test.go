@@ -20,7 +20,6 @@ type awayBroker struct {
 	// Follow writes these fields. Read them only after it returns.
 	img       *fsm.Image
 	snapshots int
-	entries   int
 }
 
 func newAwayBroker(t *testing.T, c *quorumtest.Cluster, source *quorumtest.Node) *awayBroker {
@@ -65,7 +64,7 @@ func (b *awayBroker) reach(next int64) {
 			if r.Outcome != fsm.Applied || r.Alarm != nil {
 				b.t.Errorf("entry at metadata offset %d: %v %v %v", e.GetFirstMetadataOffset(), r.Mismatch, r.Err, r.Alarm)
 			}
-			b.img, b.entries = r.Image, b.entries+1
+			b.img = r.Image
 			arrived()
 			return nil
 		},
@@ -87,65 +86,19 @@ func registerMany(t *testing.T, c *quorumtest.Cluster, from, count int32) {
 	time.Sleep(2 * time.Second) // wait for the history to be flushed
 }
 
-// A broker that has fallen behind the feed catches up from the history, without a snapshot.
-func TestLaggingBrokerCatchesUpFromTheHistory(t *testing.T) {
+func TestABrokerBehindTheFeedGetsASnapshot(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { quorum.SmallFeed(cfg, 4) })
-		registerMany(t, c, 100, 100) // make a snapshot larger than the missed entries
 		source := c.Active()
 		b := newAwayBroker(t, c, source)
-		b.reach(source.Image().NextOffset())
-		if b.snapshots != 1 {
-			t.Fatalf("%d snapshots for an empty broker, want 1", b.snapshots)
-		}
-		b.entries = 0
-		missed := source.Image().NextOffset()
-		registerMany(t, c, 400, 15)
-		b.reach(source.Image().NextOffset())
-		if b.snapshots != 1 || int64(b.entries) != source.Image().NextOffset()-missed || b.img.Digest() != source.Image().Digest() {
-			t.Errorf("%d snapshots and %d entries, digest %s; want the first snapshot, %d entries, digest %s",
-				b.snapshots, b.entries, b.img.Digest(), source.Image().NextOffset()-missed, source.Image().Digest())
-		}
-		// Now miss so many entries that a snapshot is smaller.
-		registerMany(t, c, 1000, 120)
-		b.reach(source.Image().NextOffset())
-		if b.snapshots != 2 || b.img.Digest() != source.Image().Digest() {
-			t.Errorf("%d snapshots, digest %s, want 2 and %s", b.snapshots, b.img.Digest(), source.Image().Digest())
-		}
-	})
-}
-
-// The node's history lacks the entries that the broker missed.
-func TestBrokerBehindAHoleIsGivenASnapshot(t *testing.T) {
-	t.Parallel()
-	bubble(t, func(t *testing.T) {
-		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
-			quorum.SmallFeed(cfg, 4)
-			cfg.TrailingBytes = 1
-			if cfg.NodeID != 103 {
-				cfg.History.MaxBytes = -1 // keep the hole from being filled
+		for i, step := range []struct{ missed, snapshots int }{{10, 1}, {2, 1}, {15, 2}} {
+			registerMany(t, c, int32(100*(i+1)), int32(step.missed))
+			b.reach(source.Image().NextOffset())
+			if b.snapshots != step.snapshots || b.img.Digest() != source.Image().Digest() {
+				t.Errorf("after %d missed entries: %d snapshots, digest %s; want %d and %s",
+					step.missed, b.snapshots, b.img.Digest(), step.snapshots, source.Image().Digest())
 			}
-		})
-		registerMany(t, c, 100, 100)
-		source := c.Nodes[2]
-		b := newAwayBroker(t, c, source)
-		b.reach(source.Image().NextOffset())
-		c.Isolate(source)
-		c.Await("another active controller", func() bool { a := c.Active(); return a != nil && a != source })
-		for broker := range int32(8) {
-			mustRegister(t, c, 400+broker)
-		}
-		snapshotBoth(t, c, source)
-		c.Heal(source)
-		c.AwaitSame()
-		registerMany(t, c, 500, 5)
-		if len(source.HistoryLog().Holes()) != 1 {
-			t.Fatalf("%v, want a hole", source.HistoryLog().Holes())
-		}
-		b.reach(source.Image().NextOffset())
-		if b.snapshots != 2 || b.img.Digest() != source.Image().Digest() {
-			t.Errorf("%d snapshots, digest %s, want 2 and %s", b.snapshots, b.img.Digest(), source.Image().Digest())
 		}
 	})
 }

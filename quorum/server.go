@@ -40,7 +40,7 @@ func (m *member) newServer() *grpc.Server {
 	quorumv1.RegisterHealthServiceServer(services, newHealthService(m.machine.image.Load, m.sendImage))
 	rpc.RegisterServices(services, rpc.Deps{
 		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m.raft, m.machine, m.peers},
-		DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.local.logger.Named("rpc"),
+		DiskFullReason: m.space.refusal, Observers: m.observers, Logger: m.local.logger.Named("rpc"),
 		TokenSecret: m.local.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, HasDiverged: m.rollback.hasDiverged, Panics: m.local.cfg.Panics,
 		CheckLockout: m.checkLockout, BrokerName: m.node.certificates().BrokerName,
 	})

@@ -21,8 +21,6 @@ type block struct {
 	first, next int64
 	timeMs      int64 // time of the last batch
 	entries     []byte
-	// raw is the uncompressed size of the entries. Only frameCursor.peek sets it.
-	raw int64
 }
 
 // add appends e. next is the metadata offset after its last record.

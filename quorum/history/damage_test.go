@@ -79,9 +79,6 @@ func TestPiecesEndBeforeDamage(t *testing.T) {
 	if next <= victim.First || next >= victim.Next {
 		t.Errorf("the pieces end at %d, want within %d to %d", next, victim.First, victim.Next)
 	}
-	if _, ok, err := h.whole.Cost(t.Context(), h.hole.Lineage, victim.First, 1<<40); ok || err != nil {
-		t.Errorf("Cost succeeded across damage; %v", err)
-	}
 }
 
 // Later entries go to a new segment.

@@ -226,7 +226,7 @@ func TestPiecesHoldEveryEntryOnce(t *testing.T) {
 	h := newHoled(t, 30)
 	end := h.w.img.NextOffset()
 	for from := int64(3); from <= end+1; from++ { // the claim shares its block with the first entry
-		next, bytes := from, int64(0)
+		next := from
 		must(t, h.whole.Pieces(t.Context(), fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}, from, func(p Piece) error {
 			entries, err := p.Entries()
 			must(t, err)
@@ -234,21 +234,10 @@ func TestPiecesHoldEveryEntryOnce(t *testing.T) {
 				t.Errorf("from %d: %d entries from %d to %d, want one at %d", from, len(entries), p.First, p.Next, next)
 			}
 			next = p.Next
-			bytes += int64(proto.Size(entries[0])) + 2
 			return nil
 		}))
 		if next != max(end, from) {
 			t.Errorf("from %d: the pieces end at %d, want %d", from, next, end)
 		}
-		cost, ok, err := h.whole.Cost(t.Context(), h.hole.Lineage, from, 1<<40)
-		if must(t, err); ok != (from < end) || ok && (cost < bytes-8 || cost > bytes+8) {
-			t.Errorf("from %d: cost %d (%t), want about %d", from, cost, ok, bytes)
-		}
-	}
-	if _, ok, err := h.lack.Cost(t.Context(), h.hole.Lineage, 1, 1<<40); ok || err != nil {
-		t.Errorf("a cost across a hole, %v", err)
-	}
-	if _, ok, err := h.whole.Cost(t.Context(), fsm.LineageID{Number: 1, UUID: fsm.UUID{9}}, 1, 1<<40); ok || err != nil {
-		t.Errorf("a cost in another lineage, %v", err)
 	}
 }

@@ -28,8 +28,8 @@ const (
 type metadataService struct {
 	controllerv1.UnimplementedMetadataServiceServer
 	Deps
-	// slots limits the number of followers. historyReaders limits how many of them are served from the history.
-	slots, historyReaders chan struct{}
+	// slots limits the number of followers.
+	slots chan struct{}
 	// forPublic serves FollowPublic. It has its own limits, so that users with few rights cannot block brokers.
 	forPublic *metadataService
 	// public is set in forPublic.
@@ -152,7 +152,7 @@ func (f *follower) run(ctx context.Context) error {
 				"the caller's metadata (lineage %s) comes from a different restore than this node's (lineage %s)", f.lineage, img.Lineage().ID)
 		}
 		if errors.Is(err, feed.ErrTooOld) {
-			err = f.catchUp(ctx)
+			err = f.sendSnapshot(ctx)
 		}
 		if err != nil && !errors.Is(err, feed.ErrReset) {
 			return err
@@ -169,15 +169,6 @@ func (f *follower) checkNotDiverged(ctx context.Context) error {
 	}
 	f.unchecked = nil
 	return ctx.Err()
-}
-
-// catchUp serves a follower that has fallen behind the feed, from the history if possible and otherwise with a
-// snapshot.
-func (f *follower) catchUp(ctx context.Context) error {
-	if sent, err := f.sendFromHistory(ctx); sent || err != nil {
-		return err
-	}
-	return f.sendSnapshot(ctx)
 }
 
 // servableImage returns the current image, or an error if this node must not serve metadata.

@@ -22,7 +22,7 @@ import (
 const maxPublicFollowers = 16
 
 func newPublicService(d Deps) *metadataService {
-	return &metadataService{Deps: d, public: true, slots: make(chan struct{}, maxPublicFollowers), historyReaders: make(chan struct{}, historyReadersMax)}
+	return &metadataService{Deps: d, public: true, slots: make(chan struct{}, maxPublicFollowers)}
 }
 
 // FollowPublic is Follow without the secrets.

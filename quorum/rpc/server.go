@@ -14,7 +14,6 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/feed"
-	"github.com/skiffmq/skiff/quorum/history"
 )
 
 // Limits of the gRPC server (I20).
@@ -60,8 +59,6 @@ type Deps struct {
 	// Image returns the applied image, nil before the node has one.
 	Image func() *fsm.Image
 	Node  NodeView
-	// History serves followers that have fallen behind the feed. It may be nil.
-	History *history.Log
 	// Observers records every heartbeat. It may be nil.
 	Observers *Observers
 	// DiskFullReason returns an error message while the quorum's disks are nearly full, and "" otherwise. It may be
@@ -100,7 +97,7 @@ func RegisterServices(s grpc.ServiceRegistrar, d Deps) {
 	controllerv1.RegisterAdminServiceServer(s, &adminService{Deps: d, planning: make(chan struct{}, 1)})
 	controllerv1.RegisterSecurityServiceServer(s, &securityService{Deps: d})
 	controllerv1.RegisterMetadataServiceServer(s, &metadataService{
-		Deps: d, slots: make(chan struct{}, maxFollowers), historyReaders: make(chan struct{}, maxHistoryReaders), forPublic: newPublicService(d),
+		Deps: d, slots: make(chan struct{}, maxFollowers), forPublic: newPublicService(d),
 	})
 }
 
