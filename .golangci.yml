@@ -53,13 +53,14 @@ linters:
             - google.golang.org/protobuf
         partlog:
           list-mode: strict
-          files: ["**/brokerd/partlog/**", "!$test"]
+          files: ["**/brokerd/partlog/**", "**/brokerd/vfs/**", "!$test"]
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/partlog
+            - github.com/skiffmq/skiff/brokerd/vfs
             - golang.org/x/sys/unix # for syncfs(2), which package syscall lacks
             - github.com/skiffmq/skiff/brokerd/recordbatch
-            - github.com/skiffmq/skiff/internal/disk # for the header of small files; I/O goes through partlog.FS
+            - github.com/skiffmq/skiff/internal/disk # for the header of small files; I/O goes through vfs.FS
             - github.com/skiffmq/skiff/internal/invariants
         groups:
           list-mode: strict

@@ -10,10 +10,10 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/series"
 	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
@@ -52,7 +52,7 @@ type Config struct {
 	// BootID overrides the operating system's boot id. Tests change it to simulate a power failure.
 	BootID string
 	// LogFS overrides the file system of the partition logs. Tests use it to inject faults.
-	LogFS partlog.FS
+	LogFS vfs.FS
 	// Journal overrides when a log directory gets a journal, and its size. Only tests set it.
 	Journal replica.JournalConfig
 	// Controllers lists the quorum nodes as host:port.
@@ -114,7 +114,7 @@ type Config struct {
 	// MemoryLimit is the Go runtime's soft memory limit, or 0 if unknown. See BudgetsFor.
 	MemoryLimit int64
 	// Files bounds the open files of all logs. The default is half of the process's limit.
-	Files *partlog.FileBudget
+	Files *vfs.FileBudget
 
 	// ControllerTLS secures the connections to the quorum. It is nil for plaintext.
 	ControllerTLS *tlsfiles.Store

@@ -1,6 +1,6 @@
 package brokerd
 
-import "github.com/skiffmq/skiff/brokerd/partlog"
+import "github.com/skiffmq/skiff/brokerd/vfs"
 
 // Budgets limits the bytes that each large consumer of memory may hold (docs/internals/design/limits.md#memory). When a
 // budget is exhausted, clients wait or retry, so that the broker does not run out of memory.
@@ -45,7 +45,7 @@ func (c *Config) shareMemory() {
 	bound(&c.Limits.AnswerBytesMax, b.Answers, b.Answers)
 	bound(&c.CleanMemory, b.Cleaner, b.Cleaner)
 	if c.Limits.ConnectionsMax <= 0 {
-		c.Limits.ConnectionsMax = connectionsFor(c.MemoryLimit, partlog.ProcessFileLimit())
+		c.Limits.ConnectionsMax = connectionsFor(c.MemoryLimit, vfs.ProcessFileLimit())
 		c.Limits.ConnectionsReserved = c.Limits.ConnectionsMax / 16
 	}
 	// One request, and four responses, must fit into their budgets.

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // badDisk wraps the real file system. It can fail all writes and syncs below one directory.
 type badDisk struct {
-	partlog.OSFS
+	vfs.OSFS
 
 	mu sync.Mutex
 	// mu guards the following.
@@ -32,8 +32,8 @@ func (b *badDisk) check(name string) error {
 	return nil
 }
 
-// Open implements partlog.FS.
-func (b *badDisk) Open(name string, create bool) (partlog.File, error) {
+// Open implements vfs.FS.
+func (b *badDisk) Open(name string, create bool) (vfs.File, error) {
 	if err := b.check(name); err != nil {
 		return nil, err
 	}
@@ -42,12 +42,12 @@ func (b *badDisk) Open(name string, create bool) (partlog.File, error) {
 }
 
 type badFile struct {
-	partlog.File
+	vfs.File
 	disk *badDisk
 	name string
 }
 
-// WriteAt implements partlog.File.
+// WriteAt implements vfs.File.
 func (f badFile) WriteAt(p []byte, off int64) (int, error) {
 	if err := f.disk.check(f.name); err != nil {
 		return 0, err
@@ -55,7 +55,7 @@ func (f badFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.File.WriteAt(p, off)
 }
 
-// Sync implements partlog.File.
+// Sync implements vfs.File.
 func (f badFile) Sync() error {
 	if err := f.disk.check(f.name); err != nil {
 		return err

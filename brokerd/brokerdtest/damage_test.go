@@ -19,7 +19,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // withDamage runs a test with the records 0 to 4 in t-0, each in its own batch. The brokers purge all strays that they may.
@@ -149,12 +149,12 @@ func TestTheLongestOfThreeCutLogsLeadsAndTheRestIsSaved(t *testing.T) {
 
 // tailQuota is a file system that refuses tails until it is lifted.
 type tailQuota struct {
-	partlog.OSFS
+	vfs.OSFS
 	lifted atomic.Bool
 }
 
-// Open implements partlog.FS.
-func (q *tailQuota) Open(name string, create bool) (partlog.File, error) {
+// Open implements vfs.FS.
+func (q *tailQuota) Open(name string, create bool) (vfs.File, error) {
 	if strings.HasSuffix(name, ".tail.tmp") && !q.lifted.Load() {
 		return nil, syscall.EDQUOT
 	}

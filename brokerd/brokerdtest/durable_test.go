@@ -18,14 +18,14 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // cachingDisk wraps the real file system. It records how much of each segment is synced, and makes those syncs slow.
 type cachingDisk struct {
-	partlog.OSFS
+	vfs.OSFS
 
 	mu sync.Mutex
 	// mu guards the following.
@@ -36,8 +36,8 @@ type cachingDisk struct {
 	noFiles atomic.Bool
 }
 
-// Open implements partlog.FS.
-func (d *cachingDisk) Open(name string, create bool) (partlog.File, error) {
+// Open implements vfs.FS.
+func (d *cachingDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := d.OSFS.Open(name, create)
 	if err != nil || filepath.Ext(name) != ".log" {
 		return f, err
@@ -50,7 +50,7 @@ func (d *cachingDisk) Open(name string, create bool) (partlog.File, error) {
 	return cachedSegment{f, d, name}, nil
 }
 
-// SyncDir implements partlog.FS.
+// SyncDir implements vfs.FS.
 func (d *cachingDisk) SyncDir(dir string) error {
 	if d.noFiles.Load() {
 		return syscall.EMFILE
@@ -71,12 +71,12 @@ func (d *cachingDisk) state() (synced map[string]int64, syncs int, delay time.Du
 }
 
 type cachedSegment struct {
-	partlog.File
+	vfs.File
 	disk *cachingDisk
 	name string
 }
 
-// Sync implements partlog.File. It covers only what was written before it began.
+// Sync implements vfs.File. It covers only what was written before it began.
 func (f cachedSegment) Sync() error {
 	size, err := f.Size()
 	_, _, delay := f.disk.state()

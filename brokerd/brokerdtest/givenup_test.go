@@ -11,9 +11,9 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // onlyTail waits for the broker's tail, and returns it with the values of its records.
@@ -22,13 +22,13 @@ func onlyTail(t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker) (tail
 	var tails []stray.Tail
 	var err error
 	c.Await("a tail", func() bool {
-		tails, err = stray.ListTails(partlog.OSFS{}, filepath.Join(b.Dir, stray.Dir))
+		tails, err = stray.ListTails(vfs.OSFS{}, filepath.Join(b.Dir, stray.Dir))
 		return len(tails) > 0 || err != nil
 	})
 	if err != nil || len(tails) != 1 {
 		t.Fatalf("tails %+v: %v", tails, err)
 	}
-	tail, err = stray.ReadTail(partlog.OSFS{}, tails[0].Path, func(batch []byte) error {
+	tail, err = stray.ReadTail(vfs.OSFS{}, tails[0].Path, func(batch []byte) error {
 		return recordbatch.Iterate(batch, 1<<20, func(r recordbatch.Record) bool { values = append(values, string(r.Value)); return true })
 	})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // segmentAbortsMax is the number of aborted transactions at which a segment is sealed. It keeps the index of the active
@@ -31,7 +32,7 @@ type abortIndex struct {
 	// entries is sorted by marker offset. For a sealed segment they move to file, so that memory does not grow with the
 	// retained data.
 	entries []abortEntry
-	file    *handle
+	file    *vfs.Handle
 	count   int
 	// oldestOpen is the first offset of the oldest transaction that is open at the end of the segment, or noneOpen.
 	// Compaction can leave it too low, which only makes a search longer.
@@ -193,7 +194,7 @@ func (l *Log) rebuildAborts(v *view, i int) (*abortIndex, error) {
 // closeAborts closes the file of the index, if it is open.
 func (s *segment) closeAborts() error {
 	if x := s.aborts.Load(); x != nil && x.file != nil {
-		return x.file.drop()
+		return x.file.Drop()
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sort"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -76,7 +77,7 @@ func (s *segment) writeAborts(x *abortIndex, size int64) error {
 
 // onAbortsFile returns an index like x that reads its entries from the segment's verified file.
 func (s *segment) onAbortsFile(x *abortIndex) *abortIndex {
-	file := newHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, abortedSuffix), false)
+	file := vfs.NewHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, abortedSuffix), false)
 	return &abortIndex{file: file, count: x.count, oldestOpen: x.oldestOpen}
 }
 
@@ -109,11 +110,11 @@ func (x *abortIndex) scanFile(offset int64, visit func(abortEntry) bool) (err er
 	if x.count == 0 {
 		return nil
 	}
-	file, err := x.file.acquire()
+	file, err := x.file.Acquire()
 	if err != nil {
 		return err
 	}
-	defer x.file.release()
+	defer x.file.Release()
 	buf := make([]byte, min(x.count, abortScanEntries)*abortEntryBytes)
 	read := func(i, n int) []byte {
 		b := buf[:n*abortEntryBytes]

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
@@ -217,7 +218,7 @@ func (l *Log) write(batches []byte, headers []recordbatch.Header) error {
 		return err
 	}
 	position := active.size.Load()
-	err = active.withFile(func(file File) error {
+	err = active.withFile(func(file vfs.File) error {
 		if _, err := file.WriteAt(batches, position); err != nil {
 			if undo := file.Truncate(position); undo != nil {
 				return l.fail("append to", errors.Join(err, undo))

@@ -9,10 +9,11 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // leadIdle does what a broker does to a leader's log that gets no records between a start and a clean stop.
-func leadIdle(t *testing.T, disk partlog.FS, epoch int32) {
+func leadIdle(t *testing.T, disk vfs.FS, epoch int32) {
 	t.Helper()
 	l := mustOpen(t, small(disk))
 	_, retained := l.Retain(partlog.RetentionPolicy{Age: -1, Bytes: -1}, clock)

@@ -5,20 +5,12 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // bulkWorkers is the number of goroutines that write files in PrepareClose.
 const bulkWorkers = 8
-
-// BulkSyncer is an FS that can sync a whole file system with one call.
-type BulkSyncer interface {
-	// Device identifies the file system of dir. It returns false if SyncDevice is not reliable there.
-	Device(dir string) (id uint64, ok bool)
-	// SyncDevice makes all data and all names on the file system of dir durable.
-	SyncDevice(dir string) error
-	// WritebackError returns an error if the kernel has failed to write some of the file's data to disk.
-	WritebackError(file File) error
-}
 
 // PrepareClose does the disk work of Close for many logs at once. Close needs up to nine fsyncs for each changed log,
 // which takes over 30 s for 10,000 logs. PrepareClose needs three syncs for each file system.
@@ -29,7 +21,7 @@ type BulkSyncer interface {
 func PrepareClose(logs []*Log, minLogs int) {
 	byDevice := map[uint64][]*closingLog{}
 	for _, l := range logs {
-		syncer, ok := l.opts.FS.(BulkSyncer)
+		syncer, ok := l.opts.FS.(vfs.BulkSyncer)
 		if !ok || l.untouched.Load() {
 			continue
 		}
@@ -49,7 +41,7 @@ func PrepareClose(logs []*Log, minLogs int) {
 // closingLog is a log during PrepareClose.
 type closingLog struct {
 	*Log
-	syncer BulkSyncer
+	syncer vfs.BulkSyncer
 	// inPlace is true if partition.meta and leader-epochs are overwritten, and false if they are staged and renamed.
 	inPlace bool
 	// skipped is true if the disk had no space for the log's files. Close then does the work.
@@ -204,7 +196,7 @@ func (l *closingLog) markClean() error {
 func (l *closingLog) finish() error {
 	v := l.view.Load()
 	for _, s := range v.segments {
-		s.synced, s.fresh = s.size.Load(), s.log.missing()
+		s.synced, s.fresh = s.size.Load(), s.log.Missing()
 	}
 	l.flushed.Store(l.next)
 	l.end.Store(l.next)

@@ -11,10 +11,11 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // changedLogs opens 20 logs below root and appends three records to each.
-func changedLogs(t *testing.T, fsys partlog.FS, root string) []*partlog.Log {
+func changedLogs(t *testing.T, fsys vfs.FS, root string) []*partlog.Log {
 	t.Helper()
 	var logs []*partlog.Log
 	for i := range 20 {
@@ -26,7 +27,7 @@ func changedLogs(t *testing.T, fsys partlog.FS, root string) []*partlog.Log {
 	return logs
 }
 
-func wantClean(t *testing.T, fsys partlog.FS, l *partlog.Log, clean bool) {
+func wantClean(t *testing.T, fsys vfs.FS, l *partlog.Log, clean bool) {
 	t.Helper()
 	if s, err := partlog.Inspect(fsys, l.Dir()); err != nil || s.Clean != clean || clean && s.EndOffset != 3 {
 		t.Errorf("%s: got %+v, %v; want clean=%t, and end offset 3 if clean", l.Dir(), s, err, clean)
@@ -69,11 +70,11 @@ func TestAFailedBulkSyncMarksNoLogClean(t *testing.T) {
 }
 
 func TestPrepareCloseOnTheRealDisk(t *testing.T) {
-	logs := changedLogs(t, partlog.OSFS{}, t.TempDir())
+	logs := changedLogs(t, vfs.OSFS{}, t.TempDir())
 	partlog.PrepareClose(logs, 1)
 	for _, l := range logs {
 		wantError(t, l.Close(), nil)
-		wantClean(t, partlog.OSFS{}, l, true)
+		wantClean(t, vfs.OSFS{}, l, true)
 	}
 }
 

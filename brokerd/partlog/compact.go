@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // CleanPolicy configures a compaction. As in Kafka, "clean" and "compact" mean the same.
@@ -95,7 +96,7 @@ func (l *Log) Dirtiness(p CleanPolicy) (Dirtiness, error) {
 // firstTimestamp returns the timestamp of the first batch of sealed segment i that has one.
 func (v *view) firstTimestamp(i int) (int64, error) {
 	s, first := v.segments[i], noTimestamp
-	err := v.visitVerified(s.base, v.segments[i+1].base, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
+	err := v.visitVerified(s.base, v.segments[i+1].base, func(_ vfs.File, h recordbatch.Header, _ int64) (bool, error) {
 		first = h.MaxTimestamp
 		return first == noTimestamp, nil
 	})
@@ -314,7 +315,7 @@ func (c *compaction) endOf(s *segment) int64 {
 // visit calls visitor for each batch of a sealed segment, starting with the one that contains from. It checks that
 // offsets are consecutive, because the checksum does not cover them. The batch is valid only during the call.
 func (c *compaction) visit(s *segment, from int64, visitor func(h recordbatch.Header, batch []byte) (more bool, err error)) error {
-	return s.withFile(func(file File) error {
+	return s.withFile(func(file vfs.File) error {
 		w := s.walker(file, c.window, 0)
 		for next := s.base; next < c.endOf(s); {
 			h, err := w.header()
@@ -340,7 +341,7 @@ func (c *compaction) visit(s *segment, from int64, visitor func(h recordbatch.He
 }
 
 // read reads a batch into c.batch and verifies its checksum.
-func (c *compaction) read(file File, position int64, h recordbatch.Header) error {
+func (c *compaction) read(file vfs.File, position int64, h recordbatch.Header) error {
 	if c.l.ending.Load() {
 		return ErrClosed
 	}

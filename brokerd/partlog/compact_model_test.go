@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // cleanMachine applies the same operations to a compacted log and to its model.
@@ -87,7 +88,7 @@ func (m *cleanMachine) Wait(t *rapid.T) {
 }
 
 func (m *cleanMachine) open(disk *partlogtest.CrashFS) {
-	m.disk, m.opts.FS, m.opts.Files = disk, disk, partlog.NewFileBudget(8)
+	m.disk, m.opts.FS, m.opts.Files = disk, disk, vfs.NewFileBudget(8)
 	end := m.l.EndOffset()
 	if m.l = mustOpen(m.t, m.opts); m.l.EndOffset() != end || m.l.Recovered().CutAt != partlog.NoOffset {
 		m.t.Fatalf("ended at %d: %s", end, m.l.Recovered())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 // segmentWriter is the state of compacting one or more segments into a new one.
 type segmentWriter struct {
 	*compaction
-	file File
+	file vfs.File
 	// out is buffered output, which will be written at position.
 	out      []byte
 	position int64

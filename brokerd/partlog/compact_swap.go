@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -50,7 +51,7 @@ func (m cleanedMark) encode() []byte {
 }
 
 // write stores the mark. A commit point is never written in place, so after ErrNoSpace it has certainly not passed.
-func (m cleanedMark) write(fsys FS, dir string) error {
+func (m cleanedMark) write(fsys vfs.FS, dir string) error {
 	if m.replaces() {
 		return writeSmallFile(fsys, filepath.Join(dir, cleanedName), cleanedMagic, m.encode(), true)
 	}
@@ -59,14 +60,14 @@ func (m cleanedMark) write(fsys FS, dir string) error {
 
 // syncAndWrite syncs the directory and then writes the mark. Without the sync, a power cut could keep the mark but lose
 // the earlier creation, rename or deletion of a segment.
-func (m cleanedMark) syncAndWrite(fsys FS, dir string) error {
+func (m cleanedMark) syncAndWrite(fsys vfs.FS, dir string) error {
 	if err := fsys.SyncDir(dir); err != nil {
 		return err
 	}
 	return m.write(fsys, dir)
 }
 
-func readCleanedMark(fsys FS, name string) (cleanedMark, error) {
+func readCleanedMark(fsys vfs.FS, name string) (cleanedMark, error) {
 	body, err := readSmallFile(fsys, name, cleanedMagic)
 	if err != nil {
 		return cleanedMark{}, err

@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // keyedLog is a log with small segments, together with its model.
@@ -384,7 +385,7 @@ func TestRepeatsAreKnownAfterACleaning(t *testing.T) {
 			}
 		}
 	}
-	k.opts.FS, k.opts.Files = k.disk, partlog.NewFileBudget(8)
+	k.opts.FS, k.opts.Files = k.disk, vfs.NewFileBudget(8)
 	k.l = mustOpen(t, k.opts)
 	for i, b := range sent[7:] {
 		if info := mustAppend(t, k.l, b, 1); !info.Duplicate || info.BaseOffset != int64(14+2*i) {

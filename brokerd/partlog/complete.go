@@ -4,6 +4,8 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // completeName is the complete mark, an empty file. It says that the log keeps every record that its replica has
@@ -73,9 +75,9 @@ func (l *Log) removeCompleteMarkAfterLoss() error {
 
 // RemoveCompleteMark durably removes the complete mark of the log in dir, and reports whether it had one. The log must not
 // be open. A nil fsys is OSFS.
-func RemoveCompleteMark(fsys FS, dir string) (had bool, err error) {
+func RemoveCompleteMark(fsys vfs.FS, dir string) (had bool, err error) {
 	if fsys == nil {
-		fsys = OSFS{}
+		fsys = vfs.OSFS{}
 	}
 	if err = beginRemoval(fsys, dir); isNotExist(err) {
 		_, err = fileSize(fsys, filepath.Join(dir, removingName))
@@ -89,7 +91,7 @@ func RemoveCompleteMark(fsys FS, dir string) (had bool, err error) {
 }
 
 // beginRemoval renames the complete mark. If even that needs space that the disk lacks, it removes the mark.
-func beginRemoval(fsys FS, dir string) error {
+func beginRemoval(fsys vfs.FS, dir string) error {
 	name := filepath.Join(dir, completeName)
 	if err := noSpace(fsys.Rename(name, filepath.Join(dir, removingName))); !errors.Is(err, ErrNoSpace) {
 		return err
@@ -97,7 +99,7 @@ func beginRemoval(fsys FS, dir string) error {
 	return fsys.Remove(name)
 }
 
-func finishRemoval(fsys FS, dir string) error {
+func finishRemoval(fsys vfs.FS, dir string) error {
 	if err := fsys.SyncDir(dir); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // Readers run concurrently with appends, truncations, retention and flushes. They must always get complete batches, in
@@ -23,7 +24,7 @@ func TestReadersBesideEverything(t *testing.T) {
 	t.Run("on disk", func(t *testing.T) { readersBeside(t, nil, t.TempDir()+"/p", 200) })
 }
 
-func readersBeside(t *testing.T, fsys partlog.FS, path string, changes int) {
+func readersBeside(t *testing.T, fsys vfs.FS, path string, changes int) {
 	opts := small(fsys)
 	l, err := partlog.Open(path, opts)
 	if err != nil {
@@ -138,11 +139,11 @@ type slowDisk struct {
 }
 
 type slowFile struct {
-	partlog.File
+	vfs.File
 	before func()
 }
 
-func (d *slowDisk) Open(name string, create bool) (partlog.File, error) {
+func (d *slowDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := d.CrashFS.Open(name, create)
 	if err != nil {
 		return nil, err

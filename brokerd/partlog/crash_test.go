@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // history describes the valid states after a crash. The log must be a prefix of its content before or after the
@@ -202,7 +203,7 @@ func tell(t testing.TB, fsys *partlogtest.CrashFS, flush partlog.FlushPolicy) (*
 
 // check reopens the log after a crash, compares it with the history, and appends to it.
 func (h history) check(t testing.TB, fsys *partlogtest.CrashFS, opts partlog.Options, power bool) {
-	opts.FS, opts.Files = fsys, partlog.NewFileBudget(8)
+	opts.FS, opts.Files = fsys, vfs.NewFileBudget(8)
 	l, err := partlog.Open(dir, opts)
 	if err != nil {
 		t.Fatalf("open after the crash: %v", err)
@@ -265,7 +266,7 @@ func secondPowerCut(t testing.TB, l *partlog.Log, opts *partlog.Options, got [][
 	if err := l.Flush(); err != nil {
 		t.Fatalf("flush: %v", err)
 	}
-	opts.FS, opts.Files = opts.FS.(*partlogtest.CrashFS).PowerCut(), partlog.NewFileBudget(8)
+	opts.FS, opts.Files = opts.FS.(*partlogtest.CrashFS).PowerCut(), vfs.NewFileBudget(8)
 	l = mustOpen(t, *opts)
 	if again := readAll(t, l); !equalBatches(again, append(got[:len(got):len(got)], stamped(batch, end, 98))) {
 		t.Fatalf("%s: after a second power cut holds %s, had %s", l.Recovered(), describe(again), describe(got))
@@ -354,13 +355,13 @@ func TestAPowerCutAfterAKillAtEveryWrite(t *testing.T) {
 		done = err == nil
 		t.Run(fmt.Sprintf("before change %d", cut), func(t *testing.T) {
 			disk, opts := fsys.Kill(), s.opts
-			opts.FS, opts.Files = disk, partlog.NewFileBudget(8)
+			opts.FS, opts.Files = disk, vfs.NewFileBudget(8)
 			l := mustOpen(t, opts)
 			start, want := l.StartOffset(), readAll(t, l)
 			checkpoint := func() error { _, err := l.Retain(partlog.RetentionPolicy{Age: -1, Bytes: -1}, clock); return err }
 			for i, step := range []func() error{l.Flush, checkpoint, l.Close} {
 				wantError(t, step(), nil)
-				opts.FS, opts.Files = disk.PowerCut(), partlog.NewFileBudget(8)
+				opts.FS, opts.Files = disk.PowerCut(), vfs.NewFileBudget(8)
 				again := mustOpen(t, opts)
 				// The start offset can go back, because the killed process has not confirmed it.
 				got := slices.DeleteFunc(readAll(t, again), func(b []byte) bool { return lastOf(b) < start })

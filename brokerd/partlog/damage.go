@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -35,9 +36,9 @@ func (d *Damage) Error() string { return fmt.Sprintf("damaged at offset %d: %v",
 func (d *Damage) Unwrap() error { return d.Err }
 
 // Save durably stores d in the log directory dir, where Open finds it. A nil fsys is OSFS.
-func (d *Damage) Save(fsys FS, dir string) error {
+func (d *Damage) Save(fsys vfs.FS, dir string) error {
 	body := append(binary.BigEndian.AppendUint64(nil, uint64(d.Offset)), d.Err.Error()...)
-	return writeSmallFile(cmp.Or[FS](fsys, OSFS{}), filepath.Join(dir, DamagedName), damagedMagic, body, true)
+	return writeSmallFile(cmp.Or[vfs.FS](fsys, vfs.OSFS{}), filepath.Join(dir, DamagedName), damagedMagic, body, true)
 }
 
 // loadDamage sets Recovered.Damage, or removes the file if the log no longer has that offset. It also removes an invalid
@@ -82,20 +83,20 @@ func (l *Log) SetCut(cut bool) error {
 // the first invalid one. It ignores offsets outside the log.
 func (l *Log) Verify(from, to int64) error {
 	return l.readConsistent(func(v *view, end int64) error {
-		return v.visitVerified(from, min(to, end), func(File, recordbatch.Header, int64) (bool, error) { return true, nil })
+		return v.visitVerified(from, min(to, end), func(vfs.File, recordbatch.Header, int64) (bool, error) { return true, nil })
 	})
 }
 
 // visitVerified is like segment.visit from the batch that contains offset, up to end. It returns a *Damage for an invalid
 // batch.
-func (v *view) visitVerified(offset, end int64, visitor func(file File, h recordbatch.Header, position int64) (more bool, err error)) error {
+func (v *view) visitVerified(offset, end int64, visitor func(file vfs.File, h recordbatch.Header, position int64) (more bool, err error)) error {
 	if offset = max(offset, v.start); offset >= end {
 		return nil
 	}
 	s := v.containing(offset)
 	window := scanWindows.Get().(*[]byte)
 	defer scanWindows.Put(window)
-	err := s.withFile(func(file File) error {
+	err := s.withFile(func(file vfs.File) error {
 		h, w, err := s.walkTo(file, (*window)[:seekWindowBytes], offset)
 		if err != nil {
 			return err

@@ -66,6 +66,6 @@
 // # Changing the write path
 //
 // A log has no background goroutine. The caller runs [Log.Retain] and [Log.Clean], so a test controls when each step
-// happens. All file access must go through [FS]. TestCrashAtEveryWrite cannot cut the power before a write
+// happens. All file access must go through [vfs.FS]. TestCrashAtEveryWrite cannot cut the power before a write
 // that bypasses it.
 package partlog

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -45,7 +46,7 @@ func decodeEpochs(b []byte) (epochHistory, error) {
 	return history, nil
 }
 
-func readEpochs(fsys FS, dir string) (epochHistory, error) {
+func readEpochs(fsys vfs.FS, dir string) (epochHistory, error) {
 	body, err := readSmallFile(fsys, filepath.Join(dir, epochsName), epochsMagic)
 	if err != nil {
 		return nil, err
@@ -53,7 +54,7 @@ func readEpochs(fsys FS, dir string) (epochHistory, error) {
 	return decodeEpochs(body)
 }
 
-func writeEpochs(fsys FS, dir string, history epochHistory) error {
+func writeEpochs(fsys vfs.FS, dir string, history epochHistory) error {
 	return writeSmallFile(fsys, filepath.Join(dir, epochsName), epochsMagic, history.encode(), true)
 }
 

@@ -1,6 +1,9 @@
 package partlog
 
-import "errors"
+import (
+	"errors"
+	"io/fs"
+)
 
 var (
 	// ErrCorruptBatch is returned for a batch with an invalid length, magic, checksum or record count.
@@ -47,3 +50,5 @@ var (
 	// newer version of this package.
 	ErrUnsupportedVersion = errors.New("partlog: file version not supported")
 )
+
+func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

@@ -6,6 +6,8 @@ import (
 	"math"
 	"path/filepath"
 	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // checkpointBytes is the amount of unsynced data in the active segment at which Retain flushes it. This limits the work
@@ -55,9 +57,9 @@ func (l *Log) startWrite(unsyncedMax int64) {
 	if unsynced <= 0 || unsynced > unsyncedMax {
 		return
 	}
-	_ = s.withFile(func(file File) error { // if the file cannot be opened, Flush reports that
-		if f, ok := file.(interface{ startWrite(offset int64) error }); ok {
-			if err := f.startWrite(s.synced); err != nil {
+	_ = s.withFile(func(file vfs.File) error { // if the file cannot be opened, Flush reports that
+		if f, ok := file.(vfs.WriteStarter); ok {
+			if err := f.StartWrite(s.synced); err != nil {
 				return l.fail("flush", fmt.Errorf("segment %d: %w", s.base, err))
 			}
 		}
@@ -139,7 +141,7 @@ func (l *Log) syncSegments(segments []*segment, sizes []int64) error {
 		if s.synced >= sizes[i] {
 			continue
 		}
-		if err := s.withFile(func(file File) error { return file.Sync() }); err != nil {
+		if err := s.withFile(func(file vfs.File) error { return file.Sync() }); err != nil {
 			return fmt.Errorf("segment %d: %w", s.base, err)
 		}
 		s.synced = sizes[i]
@@ -153,7 +155,7 @@ func (l *Log) syncSegments(segments []*segment, sizes []int64) error {
 // syncNames syncs the log's directory and, the first time, its parent.
 func (l *Log) syncNames(segments []*segment) error {
 	active := segments[len(segments)-1]
-	missing := active.log.missing() // an append may create the file during the sync
+	missing := active.log.Missing() // an append may create the file during the sync
 	if err := l.opts.FS.SyncDir(l.dir); err != nil {
 		return err
 	}

@@ -10,10 +10,11 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // put writes a file into the disk under test.
-func put(t fatalf, fsys partlog.FS, name string, raw []byte) {
+func put(t fatalf, fsys vfs.FS, name string, raw []byte) {
 	t.Helper()
 	if err := fsys.MkdirAll(dir); err != nil {
 		t.Fatalf("%v", err)
@@ -34,7 +35,7 @@ func put(t fatalf, fsys partlog.FS, name string, raw []byte) {
 }
 
 // get reads a file back, nil if it is not there.
-func get(t fatalf, fsys partlog.FS, name string) []byte {
+func get(t fatalf, fsys vfs.FS, name string) []byte {
 	t.Helper()
 	f, err := fsys.Open(dir+"/"+name, false)
 	if err != nil {

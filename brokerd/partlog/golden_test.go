@@ -9,10 +9,11 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // dump returns one line for each file of the log: its name and its content in hexadecimal.
-func dump(t *testing.T, fsys partlog.FS) string {
+func dump(t *testing.T, fsys vfs.FS) string {
 	t.Helper()
 	names, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -27,7 +28,7 @@ func dump(t *testing.T, fsys partlog.FS) string {
 
 // golden compares the files of a closed log with a golden file, and returns a disk with the golden content. Never change
 // a golden file: data directories with that content exist.
-func golden(t *testing.T, fsys partlog.FS, name string) partlog.FS {
+func golden(t *testing.T, fsys vfs.FS, name string) vfs.FS {
 	t.Helper()
 	want, err := os.ReadFile("testdata/golden/" + name)
 	if got := dump(t, fsys); err != nil || got != string(want) {

@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 const dir = "/data/topic-0"
@@ -30,9 +31,9 @@ type fatalf interface {
 	Fatalf(format string, args ...any)
 }
 
-func options(fsys partlog.FS) partlog.Options {
+func options(fsys vfs.FS) partlog.Options {
 	return partlog.Options{
-		FS: fsys, TopicID: topicID, Partition: 7, Files: partlog.NewFileBudget(8),
+		FS: fsys, TopicID: topicID, Partition: 7, Files: vfs.NewFileBudget(8),
 		Now:        func() time.Time { return clock },
 		Timestamps: recordbatch.Timestamps(1 << 20),
 	}

@@ -8,6 +8,7 @@ import (
 	"sort"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -164,7 +165,7 @@ func segmentFile(dir string, base int64, suffix string) string {
 	return filepath.Join(dir, fmt.Sprintf("%020d%s", base, suffix))
 }
 
-func readIndexFiles(fsys FS, dir string, base int64) (*index, indexHead, error) {
+func readIndexFiles(fsys vfs.FS, dir string, base int64) (*index, indexHead, error) {
 	version, offsets, err := readVersioned(fsys, segmentFile(dir, base, indexSuffix), indexMagic)
 	if err != nil {
 		return nil, indexHead{}, err
@@ -208,11 +209,11 @@ func (b *indexBuilder) add(h recordbatch.Header, position int64) {
 
 // seekOffset is like index.seekOffset, but searches the file. Old segments therefore need no memory for their index.
 func (f *indexFiles) seekOffset(relative int64) (at indexEntry, err error) {
-	file, err := f.offsets.acquire()
+	file, err := f.offsets.Acquire()
 	if err != nil {
 		return at, err
 	}
-	defer f.offsets.release()
+	defer f.offsets.Release()
 	var b [indexEntryBytes]byte
 	at = floorOffset(f.entries, func(i int) (uint32, uint32) {
 		if e := readFull(file, b[:], disk.SealBytes+indexHeadBytes+int64(i)*indexEntryBytes); e != nil {
@@ -225,11 +226,11 @@ func (f *indexFiles) seekOffset(relative int64) (at indexEntry, err error) {
 
 // seekTime is like index.seekTime, but searches the file and returns a relative offset.
 func (f *indexFiles) seekTime(ts int64) (relative int64, err error) {
-	file, err := f.times.acquire()
+	file, err := f.times.Acquire()
 	if err != nil {
 		return 0, err
 	}
-	defer f.times.release()
+	defer f.times.Release()
 	var b [timeIndexEntryBytes]byte
 	at := func(i int) (newestBefore, relative int64) {
 		if e := readFull(file, b[:], disk.SealBytes+indexHeadBytes+int64(i)*timeIndexEntryBytes); e != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -26,9 +27,9 @@ type Summary struct {
 
 // Inspect summarizes the log in dir without reading its records or changing any file. The log must not be open. If
 // partition.meta is missing or damaged, only SizeBytes is set. The error for a missing directory is fs.ErrNotExist.
-func Inspect(fsys FS, dir string) (Summary, error) {
+func Inspect(fsys vfs.FS, dir string) (Summary, error) {
 	if fsys == nil {
-		fsys = OSFS{}
+		fsys = vfs.OSFS{}
 	}
 	s, err := inspect(fsys, dir)
 	if err != nil {
@@ -37,7 +38,7 @@ func Inspect(fsys FS, dir string) (Summary, error) {
 	return s, nil
 }
 
-func inspect(fsys FS, dir string) (Summary, error) {
+func inspect(fsys vfs.FS, dir string) (Summary, error) {
 	s := Summary{LastEpoch: NoEpoch, GreatestEpoch: NoEpoch}
 	active, activeSize := NoOffset, int64(0)
 	names, err := fsys.ReadDir(dir)
@@ -74,7 +75,7 @@ func inspect(fsys FS, dir string) (Summary, error) {
 	return s, nil
 }
 
-func fileSize(fsys FS, name string) (int64, error) {
+func fileSize(fsys vfs.FS, name string) (int64, error) {
 	f, err := fsys.Open(name, false)
 	if err != nil {
 		return 0, err

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 const (
@@ -19,8 +21,8 @@ const (
 // JournalOptions configures a Journal. Dir and LogDir are required.
 type JournalOptions struct {
 	// FS is the file system, and Files the limit of open files during the replay. The defaults are those of Options.
-	FS    FS
-	Files *FileBudget
+	FS    vfs.FS
+	Files *vfs.FileBudget
 	// Dir is the directory of the journal's file.
 	Dir string
 	// LogDir returns the directory of a log, whether it exists or not.

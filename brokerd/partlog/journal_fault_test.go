@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // The third frame ends the older half. No later entry of log 1 shows that it is missing.
@@ -101,7 +102,7 @@ func TestALackOfFileDescriptorsFailsNeitherLogNorJournal(t *testing.T) {
 
 // stallingFS blocks each rename while stall is open.
 type stallingFS struct {
-	partlog.FS
+	vfs.FS
 	stall chan struct{}
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -28,7 +29,7 @@ const (
 
 // journalFile is the open file of a journal.
 type journalFile struct {
-	File
+	vfs.File
 	// id is random, and is part of each journal mark.
 	id   uint64
 	size int64

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -60,7 +61,7 @@ func (b *frameBuilder) add(t logTail) error {
 	raw = be.AppendUint32(be.AppendUint64(raw, uint64(t.from)), uint32(t.bytes()))
 	at := len(raw)
 	raw = slices.Grow(raw, int(t.bytes()))[:at+int(t.bytes())]
-	if err := t.segment.withFile(func(file File) error { return readFull(file, raw[at:], t.from) }); err != nil {
+	if err := t.segment.withFile(func(file vfs.File) error { return readFull(file, raw[at:], t.from) }); err != nil {
 		return err
 	}
 	b.raw, b.tails = raw, append(b.tails, t)

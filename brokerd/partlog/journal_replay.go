@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -101,7 +102,7 @@ type replayedLog struct {
 	dir string
 	// skipped is true if the entries are cancelled, or follow a gap.
 	skipped  bool
-	segments map[int64]*handle
+	segments map[int64]*vfs.Handle
 }
 
 // run writes all entries to their segments, and syncs those (J6). It returns the halves, the older one first.
@@ -116,15 +117,15 @@ func (r *replay) run() (halves [2]*journalHalf, err error) {
 			err = r.replayHalf(h, readable[0])
 		}
 	}
-	var written []*handle
+	var written []*vfs.Handle
 	for _, l := range r.logs {
 		written = slices.AppendSeq(written, maps.Values(l.segments))
 	}
 	if err == nil {
-		err = inParallel(written, func(h *handle) error { return h.with(File.Sync) })
+		err = inParallel(written, func(h *vfs.Handle) error { return h.With(vfs.File.Sync) })
 	}
 	for _, h := range written {
-		err = errors.Join(err, h.drop())
+		err = errors.Join(err, h.Drop())
 	}
 	copy(halves[:], readable)
 	return halves, err
@@ -193,8 +194,8 @@ func (r *replay) apply(e journalEntry) error {
 	if err != nil || l.skipped {
 		return err
 	}
-	h := cmp.Or(l.segments[e.base], newHandle(r.opts.FS, r.opts.Files, segmentFile(l.dir, e.base, logSuffix), false))
-	err = h.with(func(file File) error {
+	h := cmp.Or(l.segments[e.base], vfs.NewHandle(r.opts.FS, r.opts.Files, segmentFile(l.dir, e.base, logSuffix), false))
+	err = h.With(func(file vfs.File) error {
 		l.segments[e.base] = h
 		size, err := file.Size()
 		if l.skipped = size < e.position; err == nil && !l.skipped {
@@ -220,7 +221,7 @@ func (r *replay) logOf(e journalEntry) (*replayedLog, error) {
 	if l := r.logs[e.mark]; l != nil {
 		return l, nil
 	}
-	l := &replayedLog{dir: r.opts.LogDir(e.topicID, e.partition), segments: map[int64]*handle{}}
+	l := &replayedLog{dir: r.opts.LogDir(e.topicID, e.partition), segments: map[int64]*vfs.Handle{}}
 	_, err := fileSize(r.opts.FS, filepath.Join(l.dir, journalMarkName(r.file.id, e.mark)))
 	if l.skipped = isNotExist(err); err != nil && !l.skipped {
 		return nil, err

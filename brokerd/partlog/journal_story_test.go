@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 var journalSeeds = flag.Int("journal-seeds", 0, "number of random stories that crash at every write, besides the fixed one")
@@ -62,7 +63,7 @@ func (s *journalStory) openJournal() (replayed partlog.Replayed, err error) {
 		return replayed, err
 	}
 	s.journal, replayed, err = partlog.OpenJournal(partlog.JournalOptions{
-		FS: s.fsys, Files: partlog.NewFileBudget(8), Dir: journalDir, LogDir: logDirOf, EntryBytesMax: 2000,
+		FS: s.fsys, Files: vfs.NewFileBudget(8), Dir: journalDir, LogDir: logDirOf, EntryBytesMax: 2000,
 	})
 	return replayed, err
 }

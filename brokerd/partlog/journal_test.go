@@ -17,6 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 const (
@@ -36,7 +37,7 @@ func mustTell(t testing.TB, script string) *journalStory {
 }
 
 // editFile changes a file durably.
-func editFile(t testing.TB, fsys partlog.FS, name string, change func(raw []byte) []byte) {
+func editFile(t testing.TB, fsys vfs.FS, name string, change func(raw []byte) []byte) {
 	t.Helper()
 	f, err := fsys.Open(name, true)
 	if err != nil {
@@ -294,7 +295,7 @@ func goldenJournal(t testing.TB) *partlogtest.CrashFS {
 	return disk
 }
 
-func dumpJournal(t testing.TB, fsys partlog.FS) (text []byte) {
+func dumpJournal(t testing.TB, fsys vfs.FS) (text []byte) {
 	for _, dir := range []string{journalDir, logDirOf(topicID, 0), logDirOf(topicID, 1), logDirOf(topicID, 2)} {
 		names, _ := fsys.ReadDir(dir)
 		for _, file := range names {

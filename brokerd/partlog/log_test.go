@@ -12,9 +12,10 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
-func small(fsys partlog.FS) partlog.Options {
+func small(fsys vfs.FS) partlog.Options {
 	opts := options(fsys)
 	opts.SegmentBytes, opts.IndexIntervalBytes = 600, 150
 	return opts

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -75,7 +76,7 @@ func decodeMeta(b []byte) (meta, error) {
 	return m, nil
 }
 
-func readMeta(fsys FS, dir string) (meta, error) {
+func readMeta(fsys vfs.FS, dir string) (meta, error) {
 	body, err := readSmallFile(fsys, filepath.Join(dir, metaName), metaMagic)
 	if err != nil {
 		return meta{}, err
@@ -83,7 +84,7 @@ func readMeta(fsys FS, dir string) (meta, error) {
 	return decodeMeta(body)
 }
 
-func writeMeta(fsys FS, dir string, m meta, durable bool) error {
+func writeMeta(fsys vfs.FS, dir string, m meta, durable bool) error {
 	if durable {
 		return writeFixedFile(fsys, filepath.Join(dir, metaName), metaMagic, m.encode())
 	}

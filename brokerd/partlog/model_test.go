@@ -11,6 +11,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // model is a naive log: a list of batches.
@@ -233,7 +234,7 @@ func (mc *machine) Reopen(t *rapid.T) {
 
 func (mc *machine) Kill(t *rapid.T) {
 	mc.disk = mc.disk.Kill()
-	mc.opts.FS, mc.opts.Files = mc.disk, partlog.NewFileBudget(8)
+	mc.opts.FS, mc.opts.Files = mc.disk, vfs.NewFileBudget(8)
 	mc.log = mustOpen(t, mc.opts)
 	if mc.log.Recovered().CutAt != partlog.NoOffset {
 		t.Fatalf("killed: %s", mc.log.Recovered())
@@ -245,7 +246,7 @@ func (mc *machine) PowerCut(t *rapid.T) {
 		t.Fatalf("flush: %v", err)
 	}
 	mc.disk = mc.disk.PowerCut()
-	mc.opts.FS, mc.opts.Files = mc.disk, partlog.NewFileBudget(8)
+	mc.opts.FS, mc.opts.Files = mc.disk, vfs.NewFileBudget(8)
 	mc.log = mustOpen(t, mc.opts)
 	if mc.log.Recovered().CutAt != partlog.NoOffset {
 		t.Fatalf("flushed, then cut: %s", mc.log.Recovered())

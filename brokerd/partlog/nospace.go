@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"syscall"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // A log on a full disk must still open, delete records, truncate and close, because deleting is the only way to get
@@ -62,7 +64,7 @@ func (l *Log) failUnlessNoSpace(action string, err error) error {
 // writeFixedFile durably replaces a small file whose size never changes. If there is no space for a second copy, it
 // overwrites the file. The file fits in one sector, which a disk writes completely or not at all. If a disk does tear
 // it, the checksum fails and Open rebuilds the file.
-func writeFixedFile(fsys FS, name, magic string, body []byte) error {
+func writeFixedFile(fsys vfs.FS, name, magic string, body []byte) error {
 	full := writeSmallFile(fsys, name, magic, body, true)
 	if !errors.Is(full, ErrNoSpace) {
 		return full

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
@@ -149,7 +150,7 @@ func (l *Log) readContents(names []string) (contents, error) {
 	}
 	for _, base := range offsetsOf(names, logSuffix) {
 		s := newSegment(l, base, false)
-		err := s.withFile(func(file File) error {
+		err := s.withFile(func(file vfs.File) error {
 			size, err := file.Size()
 			s.size.Store(size)
 			return err

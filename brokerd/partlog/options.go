@@ -2,7 +2,10 @@ package partlog
 
 import (
 	"math"
+	"sync"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // Defaults of Options. They match Kafka's where Kafka has the setting.
@@ -30,7 +33,7 @@ const (
 // Options configures a log. A zero field selects the default.
 type Options struct {
 	// FS is the file system. The default is OSFS.
-	FS FS
+	FS vfs.FS
 	// TopicID and Partition are stored in a new log. For an existing log they must match, or Open returns ErrIdentity.
 	TopicID   [16]byte
 	Partition int32
@@ -54,7 +57,7 @@ type Options struct {
 	// Now is the clock; nil is time.Now.
 	Now func() time.Time
 	// Files limits the open files of all logs that share it. The default is one budget for the process.
-	Files *FileBudget
+	Files *vfs.FileBudget
 	// Journal is the journal of the log directory. Open uses it to check that the log's entries were replayed.
 	Journal *Journal
 	// Suspect, if not nil, is called when a scan meets an invalid batch. It must not block. A concurrent truncation can be
@@ -75,7 +78,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.ProducerExpiration, defaultProducerExpiration)
 	setDefault(&o.MaxProducers, defaultMaxProducers)
 	if o.FS == nil {
-		o.FS = OSFS{}
+		o.FS = vfs.OSFS{}
 	}
 	if o.Now == nil {
 		o.Now = time.Now
@@ -158,3 +161,6 @@ type RetentionPolicy struct {
 	// is more than a day ahead. As in Kafka, Age deletes nothing until then. It must not block.
 	Blocked func(timestamp time.Time, end int64)
 }
+
+// sharedFiles is the default of Options.Files.
+var sharedFiles = sync.OnceValue(func() *vfs.FileBudget { return vfs.NewFileBudget(0) })

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -190,7 +191,7 @@ func decodeSentBatch(b []byte) sentBatch {
 	}
 }
 
-func readSnapshot(fsys FS, dir string, offset int64, most int) (*producers, error) {
+func readSnapshot(fsys vfs.FS, dir string, offset int64, most int) (*producers, error) {
 	version, body, err := readVersioned(fsys, snapshotName(dir, offset), snapshotMagic)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
@@ -203,7 +204,7 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 	s := v.containing(r.Offset)
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)
-	err := s.withFile(func(file File) error {
+	err := s.withFile(func(file vfs.File) error {
 		first, w, err := s.walkTo(file, *window, r.Offset)
 		if err == nil && first.LastOffset() >= upTo {
 			err = w.checkCRC(first) // a damaged last offset would hide the batch without an error
@@ -258,7 +259,7 @@ func (v *view) indexOf(offset int64) int {
 }
 
 // find returns the header and position of the batch that contains offset.
-func (s *segment) find(file File, offset int64) (recordbatch.Header, int64, error) {
+func (s *segment) find(file vfs.File, offset int64) (recordbatch.Header, int64, error) {
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)
 	h, w, err := s.walkTo(file, *window, offset)
@@ -266,7 +267,7 @@ func (s *segment) find(file File, offset int64) (recordbatch.Header, int64, erro
 }
 
 // walkTo is like find, but returns a walker that is positioned at the batch.
-func (s *segment) walkTo(file File, window []byte, offset int64) (recordbatch.Header, walker, error) {
+func (s *segment) walkTo(file vfs.File, window []byte, offset int64) (recordbatch.Header, walker, error) {
 	at, err := s.seekEntry(offset)
 	if err != nil {
 		return recordbatch.Header{}, walker{}, err

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -280,7 +281,7 @@ func (r *recovery) shorten() error {
 		return err
 	}
 	last := r.segments[len(r.segments)-1]
-	return last.withFile(func(file File) error {
+	return last.withFile(func(file vfs.File) error {
 		return errors.Join(file.Truncate(last.size.Load()), file.Sync())
 	})
 }

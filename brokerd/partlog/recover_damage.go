@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // IntactTail is the valid batches behind the damage at which recovery cuts a log.
@@ -66,7 +67,7 @@ func (r *recovery) checkNewEpoch(w *walker, h recordbatch.Header, previous int32
 	} else if at+int64(len(b)) <= w.limit {
 		err = readFull(w.file, b[:], at)
 	} else if s := (&view{segments: r.segments}).containing(h.NextOffset()); s.base == h.NextOffset() && s.size.Load() >= int64(len(b)) {
-		err = s.withFile(func(file File) error { return readFull(file, b[:], 0) })
+		err = s.withFile(func(file vfs.File) error { return readFull(file, b[:], 0) })
 	}
 	limit := r.log.opts.EpochLimit
 	wrong := limit > 0 && previous < limit && h.LeaderEpoch >= limit && h.BaseOffset >= r.meta.recoveryPoint

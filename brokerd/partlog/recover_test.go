@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // written returns the disk and the batches of a crashed log with n batches. Each batch has two records, and each
@@ -299,11 +300,11 @@ type sickDisk struct {
 }
 
 type sickFile struct {
-	partlog.File
+	vfs.File
 	err error
 }
 
-func (d *sickDisk) Open(name string, create bool) (partlog.File, error) {
+func (d *sickDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := d.CrashFS.Open(name, create)
 	if err != nil || !strings.HasSuffix(name, ".log") {
 		return f, err

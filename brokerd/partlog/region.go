@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // RegionBytesMin is the smallest Region. Copying fewer bytes is cheaper than the system calls of a region.
@@ -14,17 +15,6 @@ const RegionBytesMin = 32 << 10
 
 // smallBatchesPerRead is how many batches below 4 KiB maybeSpan reads at once. Of larger ones it reads only the headers.
 const smallBatchesPerRead = 64
-
-// SendableFile is a File that can pass its pages to a socket. Only such a file has regions.
-type SendableFile interface {
-	File
-	// Sent returns the last mark that a process has set since the machine started, or 0.
-	Sent() (int64, error)
-	// MarkSent stores a mark with the file. It need not survive a restart of the machine.
-	MarkSent(mark int64) error
-	// SendTo sends n bytes from position on, and returns how many it sent. That is less than n only with an error.
-	SendTo(socket syscall.RawConn, position int64, n int) (int, error)
-}
 
 // Socket is a connection to which a Region can be sent, such as a *net.TCPConn.
 type Socket interface {
@@ -35,8 +25,8 @@ type Socket interface {
 // Region is a range of whole batches that stays in its segment file until it is sent. Its bytes never change, whatever
 // happens to the log (I33). It holds the file open, so it must be closed. It is not safe for concurrent use.
 type Region struct {
-	handle *handle
-	file   SendableFile
+	handle *vfs.Handle
+	file   vfs.SendableFile
 	// position is the next byte to send, and end the position after the last batch.
 	position, end int64
 }
@@ -83,13 +73,13 @@ func (r *Region) copyTo(socket Socket, end int64) error {
 }
 
 func (r *Region) readError(err error) error {
-	return fmt.Errorf("%w: send %s: %w", ErrStorage, r.handle.name, err)
+	return fmt.Errorf("%w: send %s: %w", ErrStorage, r.handle.Name(), err)
 }
 
 // Close releases the file. Call it exactly once.
 func (r *Region) Close() {
-	r.handle.release()
-	r.handle.budget.regions.Add(-1)
+	r.handle.Release()
+	r.handle.ReleaseRegion()
 }
 
 // span is where one attempt of a read has found a region.
@@ -104,8 +94,8 @@ type span struct {
 // allowsRegion reports whether a read that begins with the batch first may return a region.
 //
 // A region cannot leave out empty batches. Compaction leaves those below TruncationFloor.
-func (l *Log) allowsRegion(file File, first recordbatch.Header) bool {
-	_, sendable := file.(SendableFile)
+func (l *Log) allowsRegion(file vfs.File, first recordbatch.Header) bool {
+	_, sendable := file.(vfs.SendableFile)
 	return sendable && !l.unmarkable.Load() && first.RecordCount > 0 && first.BaseOffset >= l.TruncationFloor()
 }
 
@@ -145,17 +135,16 @@ func (l *Log) maybeSpan(v *view, r *logRead, w walker, base, most, upTo int64) (
 // openRegion returns the region of a span. It returns nil if too many regions are open, if the file cannot be marked, or if
 // the log has changed since the read.
 func (l *Log) openRegion(at span) *Region {
-	s, budget := at.segment, l.opts.Files
-	if budget.regions.Add(1) > int64(budget.limit/regionsPart) {
-		budget.regions.Add(-1)
+	s := at.segment
+	if !s.log.ReserveRegion() {
 		return nil
 	}
-	file, err := s.log.acquire()
+	file, err := s.log.Acquire()
 	if err != nil {
-		budget.regions.Add(-1)
+		s.log.ReleaseRegion()
 		return nil
 	}
-	sendable, ok := file.(SendableFile)
+	sendable, ok := file.(vfs.SendableFile)
 	r := &Region{handle: s.log, file: sendable, position: at.start, end: at.end}
 	marked := ok && (at.end <= s.sent.Load() || l.maybeMarkSent(s, sendable, at.readable, at.generation))
 	if !marked || l.generation.Load() != at.generation {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 const sentAttribute = "user.skiff.sent"
@@ -31,7 +32,7 @@ type realLog struct {
 	path string
 }
 
-func newRealLog(t *testing.T, fsys partlog.FS) *realLog {
+func newRealLog(t *testing.T, fsys vfs.FS) *realLog {
 	t.Helper()
 	x := &realLog{txnLog: &txnLog{t: t, now: clock, epochs: map[int64]int16{}, opts: options(fsys)}, t: t, path: filepath.Join(t.TempDir(), "topic-0")}
 	if err := unix.Setxattr(filepath.Dir(x.path), "user.test", []byte{1}, 0); err != nil {
@@ -129,7 +130,7 @@ func TestNoChangeOfTheLogReachesAStalledConsumer(t *testing.T) {
 		"deletion":      func(x *realLog) { x.must(x.l.Delete()); x.open() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newRealLog(t, partlog.OSFS{})
+			x := newRealLog(t, vfs.OSFS{})
 			x.fill(14, "a")
 			region, want := x.region(12)
 			sender, receiver := socketPair(t)
@@ -153,7 +154,7 @@ func TestNoChangeOfTheLogReachesAStalledConsumer(t *testing.T) {
 }
 
 func TestRecoveryDoesNotChangeWhatAKilledProcessHasSent(t *testing.T) {
-	x := newRealLog(t, partlog.OSFS{})
+	x := newRealLog(t, vfs.OSFS{})
 	x.fill(12, "a")
 	region, want := x.region(12)
 	sender, receiver := socketPair(t)
@@ -181,7 +182,7 @@ func TestRecoveryDoesNotChangeWhatAKilledProcessHasSent(t *testing.T) {
 // Truncations and region reads run at the same time. Each round has its own letter, so a batch that was changed fails its
 // checksum.
 func TestRegionsDuringTruncations(t *testing.T) {
-	x := newRealLog(t, partlog.OSFS{})
+	x := newRealLog(t, vfs.OSFS{})
 	x.fill(12, "a")
 	done := make(chan struct{})
 	var readers sync.WaitGroup
@@ -214,7 +215,7 @@ func TestRegionsDuringTruncations(t *testing.T) {
 }
 
 func TestOnlyATruncationOfSentBytesCopiesTheSegment(t *testing.T) {
-	x := newRealLog(t, partlog.OSFS{})
+	x := newRealLog(t, vfs.OSFS{})
 	x.fill(14, "a")
 	copies := func(offset int64) bool {
 		before, err := os.Stat(x.firstFile())
@@ -243,7 +244,7 @@ func TestOnlyATruncationOfSentBytesCopiesTheSegment(t *testing.T) {
 }
 
 func TestARegionHasTheBatchesOfAnOrdinaryRead(t *testing.T) {
-	x, rnd := newRealLog(t, partlog.OSFS{}), rand.New(rand.NewPCG(1, 2))
+	x, rnd := newRealLog(t, vfs.OSFS{}), rand.New(rand.NewPCG(1, 2))
 	x.l.SetSegmentBytes(400 << 10)
 	for range 400 {
 		id := rnd.Int64N(4) - 1
@@ -292,7 +293,7 @@ func (x *realLog) wantCopy(why string) []byte {
 }
 
 func TestOpenRegionsAreLimited(t *testing.T) {
-	x := newRealLog(t, partlog.OSFS{})
+	x := newRealLog(t, vfs.OSFS{})
 	x.fill(8, "a")
 	var regions []*partlog.Region
 	for range 4 { // half of the file budget
@@ -312,7 +313,7 @@ func TestOpenRegionsAreLimited(t *testing.T) {
 }
 
 func TestCompactedBatchesAreNotSentAsARegion(t *testing.T) {
-	x := newRealLog(t, partlog.OSFS{})
+	x := newRealLog(t, vfs.OSFS{})
 	for _, letter := range "abcdefgh" {
 		x.fill(1, string(letter))
 		x.write(-1, "replaced")
@@ -323,21 +324,21 @@ func TestCompactedBatchesAreNotSentAsARegion(t *testing.T) {
 
 // refusingFS has files on which one call of a SendableFile fails.
 type refusingFS struct {
-	partlog.OSFS
+	vfs.OSFS
 	mark, send error
 }
 
 type refusingFile struct {
-	partlog.SendableFile
+	vfs.SendableFile
 	fs refusingFS
 }
 
-func (r refusingFS) Open(name string, create bool) (partlog.File, error) {
+func (r refusingFS) Open(name string, create bool) (vfs.File, error) {
 	file, err := r.OSFS.Open(name, create)
 	if err != nil {
 		return nil, err
 	}
-	return refusingFile{file.(partlog.SendableFile), r}, nil
+	return refusingFile{file.(vfs.SendableFile), r}, nil
 }
 
 func (f refusingFile) MarkSent(mark int64) error {
@@ -359,15 +360,15 @@ func TestAFileThatCannotBeMarkedHasNoRegions(t *testing.T) {
 
 func TestOnlyTheErrorsOfTheFileAreStorageErrors(t *testing.T) {
 	for name, tt := range map[string]struct {
-		fsys            partlog.FS
+		fsys            vfs.FS
 		before          func(x *realLog, sender *net.TCPConn)
 		failed, storage bool
 	}{
 		"no sendfile":   {fsys: refusingFS{send: syscall.EINVAL}},
 		"I/O error":     {fsys: refusingFS{send: syscall.EIO}, failed: true, storage: true},
-		"short file":    {partlog.OSFS{}, func(x *realLog, _ *net.TCPConn) { x.must(os.Truncate(x.firstFile(), 20_000)) }, true, true},
-		"closed socket": {partlog.OSFS{}, func(x *realLog, sender *net.TCPConn) { x.must(sender.CloseWrite()) }, true, false},
-		"deadline":      {partlog.OSFS{}, func(x *realLog, sender *net.TCPConn) { x.must(sender.SetWriteDeadline(clock)) }, true, false},
+		"short file":    {vfs.OSFS{}, func(x *realLog, _ *net.TCPConn) { x.must(os.Truncate(x.firstFile(), 20_000)) }, true, true},
+		"closed socket": {vfs.OSFS{}, func(x *realLog, sender *net.TCPConn) { x.must(sender.CloseWrite()) }, true, false},
+		"deadline":      {vfs.OSFS{}, func(x *realLog, sender *net.TCPConn) { x.must(sender.SetWriteDeadline(clock)) }, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newRealLog(t, tt.fsys)
@@ -401,7 +402,7 @@ func checkBatches(records []byte) error {
 func TestAWrongOffsetOrEpochInsideARegionIsNotSent(t *testing.T) {
 	for _, size := range []int{500, 5000} {
 		for _, position := range []int{6, 11, 15} { // base offset, length, leader epoch
-			x := newRealLog(t, partlog.OSFS{})
+			x := newRealLog(t, vfs.OSFS{})
 			for range 100 {
 				x.write(-1, strings.Repeat("a", size))
 			}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // Recovery needs the index, the aborted transactions and the producers at the place where its scan begins. A checkpoint
@@ -115,7 +117,7 @@ func (s *segment) prefixEnd(x *index, size int64) (last epochEntry, end int64, e
 	end = s.base + int64(from.relative)
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)
-	err = s.withFile(func(file File) error {
+	err = s.withFile(func(file vfs.File) error {
 		w := walker{file: file, position: int64(from.position), limit: size, window: *window}
 		for {
 			h, err := w.header()

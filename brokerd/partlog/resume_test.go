@@ -10,20 +10,21 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // meteredDisk counts the bytes that are read from segments.
 type meteredDisk struct {
-	partlog.FS
+	vfs.FS
 	read int64
 }
 
 type meteredFile struct {
-	partlog.File
+	vfs.File
 	disk *meteredDisk
 }
 
-func (d *meteredDisk) Open(name string, create bool) (partlog.File, error) {
+func (d *meteredDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := d.FS.Open(name, create)
 	if err != nil || !strings.HasSuffix(name, ".log") {
 		return f, err
@@ -40,7 +41,7 @@ func (f meteredFile) ReadAt(b []byte, at int64) (int, error) {
 // openMetered opens the log on disk and applies retention, as a broker does at its start. It returns the bytes read.
 func (x *txnLog) openMetered(disk *partlogtest.CrashFS) int64 {
 	metered := &meteredDisk{FS: disk}
-	x.disk, x.opts.FS, x.opts.Files = disk, metered, partlog.NewFileBudget(8)
+	x.disk, x.opts.FS, x.opts.Files = disk, metered, vfs.NewFileBudget(8)
 	x.l = mustOpen(x.t, x.opts)
 	x.retain()
 	return metered.read

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // futureMax is how far ahead a timestamp may be before it is reported to RetentionPolicy.Blocked.
@@ -30,7 +31,7 @@ func (s *segment) lastRecord() (ms int64, vacant bool, err error) {
 
 // modTime returns when the segment was last written.
 func (s *segment) modTime() (written time.Time, err error) {
-	err = s.withFile(func(file File) (err error) {
+	err = s.withFile(func(file vfs.File) (err error) {
 		written, err = file.ModTime()
 		return err
 	})
@@ -40,7 +41,7 @@ func (s *segment) modTime() (written time.Time, err error) {
 // hasNoRecords reports whether compaction has removed all records of the segment. A corrupt batch counts as a record.
 func (s *segment) hasNoRecords() (bool, error) {
 	vacant := true
-	err := s.visit(0, func(_ File, h recordbatch.Header, _ int64) (more bool, err error) {
+	err := s.visit(0, func(_ vfs.File, h recordbatch.Header, _ int64) (more bool, err error) {
 		vacant = h.RecordCount == 0
 		return vacant, nil
 	})

@@ -5,21 +5,22 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // modTimeHookFS calls hook after each File.ModTime.
 type modTimeHookFS struct {
-	partlog.FS
+	vfs.FS
 	hook func()
 }
 
-func (f *modTimeHookFS) Open(name string, create bool) (partlog.File, error) {
+func (f *modTimeHookFS) Open(name string, create bool) (vfs.File, error) {
 	file, err := f.FS.Open(name, create)
 	return modTimeHookFile{file, f}, err
 }
 
 type modTimeHookFile struct {
-	partlog.File
+	vfs.File
 	fs *modTimeHookFS
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // Scanned is a record batch that Scan has read. If Err is set, the data is invalid and the rest of the segment is
@@ -20,9 +22,9 @@ type Scanned struct {
 
 // Scan calls visit for each batch of the log in dir until visit returns false. It is read-only and meant for tools. If
 // a broker has the log open, the last batch may be incomplete.
-func Scan(fsys FS, dir string, visit func(Scanned) bool) error {
+func Scan(fsys vfs.FS, dir string, visit func(Scanned) bool) error {
 	if fsys == nil {
-		fsys = OSFS{}
+		fsys = vfs.OSFS{}
 	}
 	names, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -40,7 +42,7 @@ func Scan(fsys FS, dir string, visit func(Scanned) bool) error {
 	return nil
 }
 
-func scanSegment(fsys FS, name string, visit func(Scanned) bool) (more bool, err error) {
+func scanSegment(fsys vfs.FS, name string, visit func(Scanned) bool) (more bool, err error) {
 	file, err := fsys.Open(name, false)
 	if err != nil {
 		return false, err

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // noTimestamp is the highest timestamp of an empty segment or of a batch without timestamps.
@@ -17,7 +18,7 @@ type segment struct {
 	opts  *Options
 	dir   string
 	base  int64
-	log   *handle
+	log   *vfs.Handle
 	fresh bool // created since the last directory sync; guarded by Log.disk
 
 	// size is the length of the complete batches in the file. Readers stop there, so they never see a partial write. It
@@ -55,7 +56,7 @@ type segment struct {
 
 // indexFiles are the verified index files of a sealed segment.
 type indexFiles struct {
-	offsets, times *handle
+	offsets, times *vfs.Handle
 	entries        int
 }
 
@@ -63,7 +64,7 @@ type indexFiles struct {
 // until segment.create.
 func newSegment(l *Log, base int64, create bool) *segment {
 	s := &segment{opts: &l.opts, dir: l.dir, base: base, fresh: create, reopened: !create}
-	s.log = newHandle(l.opts.FS, l.opts.Files, segmentFile(l.dir, base, logSuffix), create)
+	s.log = vfs.NewHandle(l.opts.FS, l.opts.Files, segmentFile(l.dir, base, logSuffix), create)
 	s.openedMs = l.opts.Now().UnixMilli()
 	if create {
 		s.setIndex(newIndexBuilder(base, l.opts.IndexIntervalBytes))
@@ -118,7 +119,7 @@ func (s *segment) full(h recordbatch.Header, pending, nowMs int64) bool {
 }
 
 // walker returns a walker that starts at position and uses window as its buffer.
-func (s *segment) walker(file File, window []byte, position int64) walker {
+func (s *segment) walker(file vfs.File, window []byte, position int64) walker {
 	return walker{file: file, position: position, limit: s.size.Load(), window: window}
 }
 
@@ -129,7 +130,7 @@ func (s *segment) scan(position int64, walk func(w *walker) error) error {
 	}
 	window := scanWindows.Get().(*[]byte)
 	defer scanWindows.Put(window)
-	return s.withFile(func(file File) error {
+	return s.withFile(func(file vfs.File) error {
 		w := s.walker(file, *window, position)
 		return walk(&w)
 	})
@@ -137,29 +138,29 @@ func (s *segment) scan(position int64, walk func(w *walker) error) error {
 
 // create creates the file of a new segment, unless it has done so before. Log.writer must be held.
 func (s *segment) create() error {
-	if !s.log.missing() {
+	if !s.log.Missing() {
 		return nil
 	}
-	file, err := s.log.acquire()
+	file, err := s.log.Acquire()
 	if err != nil {
 		return noSpace(err)
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	return file.Truncate(0)
 }
 
 // withFile runs use on the open log file. It does nothing if the segment has no file yet, because such a segment has
 // nothing to read or sync.
-func (s *segment) withFile(use func(File) error) error {
-	if s.size.Load() == 0 && s.log.missing() {
+func (s *segment) withFile(use func(vfs.File) error) error {
+	if s.size.Load() == 0 && s.log.Missing() {
 		return nil
 	}
-	return s.log.with(use)
+	return s.log.With(use)
 }
 
 // close closes the segment's files. Reads in progress can finish.
 func (s *segment) close() error {
-	return errors.Join(s.log.drop(), s.closeIndexFiles(), s.closeAborts())
+	return errors.Join(s.log.Drop(), s.closeIndexFiles(), s.closeAborts())
 }
 
 // remove closes the segment and deletes its files. If a crash leaves only the indexes, Open deletes them.

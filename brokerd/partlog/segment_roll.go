@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // rollFor returns the segment to write a batch to, and rolls if the active one is full. l.writer must be held.
@@ -44,7 +45,7 @@ func (l *Log) RollIfOlder(age time.Duration) error {
 func (s *segment) restoreAge(untilMs int64) {
 	if s.reopened && s.size.Load() > 0 {
 		// An unreadable old batch must not fail an append. Its readers report it.
-		_ = s.visit(0, func(_ File, h recordbatch.Header, _ int64) (more bool, _ error) {
+		_ = s.visit(0, func(_ vfs.File, h recordbatch.Header, _ int64) (more bool, _ error) {
 			if h.MaxTimestamp >= 0 && h.MaxTimestamp < untilMs {
 				s.openedMs = min(s.openedMs, s.opts.Now().UnixMilli()-(untilMs-h.MaxTimestamp))
 			}

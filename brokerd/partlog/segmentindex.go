@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -95,8 +96,8 @@ func (s *segment) readIndexFiles() (*index, indexHead, error) {
 
 func (s *segment) useFiles(entries int) {
 	s.onFile.Store(&indexFiles{
-		offsets: newHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, indexSuffix), false),
-		times:   newHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, timeIndexSuffix), false),
+		offsets: vfs.NewHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, indexSuffix), false),
+		times:   vfs.NewHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, timeIndexSuffix), false),
 		entries: entries,
 	})
 }
@@ -205,7 +206,7 @@ func (s *segment) closeIndexFiles() error {
 	if files == nil {
 		return nil
 	}
-	return errors.Join(files.offsets.drop(), files.times.drop())
+	return errors.Join(files.offsets.Drop(), files.times.Drop())
 }
 
 // dropIndexFiles durably deletes the files that are derived from the segment.

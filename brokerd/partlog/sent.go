@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // sendfile(2) does not copy. The socket refers to the file's pages until the peer has received them, and on loopback until
@@ -17,7 +19,7 @@ import (
 
 // maybeMarkSent raises the mark of a file to end, and reports whether the mark covers end now. It does nothing if the log has
 // changed since generation, because file may then belong to another segment.
-func (l *Log) maybeMarkSent(s *segment, file SendableFile, end int64, generation uint64) bool {
+func (l *Log) maybeMarkSent(s *segment, file vfs.SendableFile, end int64, generation uint64) bool {
 	l.writer.lock()
 	defer l.writer.unlock()
 	if l.generation.Load() != generation || l.closed.Load() {
@@ -84,8 +86,8 @@ func (r *recovery) unshare() error {
 // did. A mark that cannot be read counts as above.
 func (s *segment) maybeCopy(position int64) (copied bool, err error) {
 	name := segmentFile(s.dir, s.base, logSuffix+tmpSuffix)
-	err = s.withFile(func(file File) error {
-		from, ok := file.(SendableFile)
+	err = s.withFile(func(file vfs.File) error {
+		from, ok := file.(vfs.SendableFile)
 		if !ok {
 			return nil
 		}
@@ -102,15 +104,15 @@ func (s *segment) maybeCopy(position int64) (copied bool, err error) {
 }
 
 // copyFile writes the first size bytes of from to a new file, and syncs it.
-func copyFile(fsys FS, name string, from File, size int64) (err error) {
+func copyFile(fsys vfs.FS, name string, from vfs.File, size int64) (err error) {
 	to, err := fsys.Open(name, true)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
 	// The caller retries. Each attempt must not fill the disk for the other logs.
-	if f, ok := to.(interface{ checkSpace(bytes int64) error }); ok {
-		if err := f.checkSpace(size); err != nil {
+	if f, ok := to.(vfs.SpaceChecker); ok {
+		if err := f.CheckSpace(size); err != nil {
 			return err
 		}
 	}

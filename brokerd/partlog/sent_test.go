@@ -10,16 +10,16 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // sentFS has files of which all bytes count as sent, so every truncation replaces its segment.
 type sentFS struct{ *partlogtest.CrashFS }
 
-type sentFile struct{ partlog.File }
+type sentFile struct{ vfs.File }
 
-func (s sentFS) Open(name string, create bool) (partlog.File, error) {
+func (s sentFS) Open(name string, create bool) (vfs.File, error) {
 	file, err := s.CrashFS.Open(name, create)
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -60,13 +61,13 @@ func openEnvelope(magic string, file []byte) (version uint32, body []byte, err e
 
 // readSmallFile verifies a file and returns its body. Callers check for fs.ErrNotExist, ErrUnsupportedVersion and
 // disk.ErrDamaged. They rebuild a damaged file.
-func readSmallFile(fsys FS, name, magic string) ([]byte, error) {
+func readSmallFile(fsys vfs.FS, name, magic string) ([]byte, error) {
 	_, body, err := readVersioned(fsys, name, magic)
 	return body, err
 }
 
 // readVersioned is like readSmallFile, and also returns the format version.
-func readVersioned(fsys FS, name, magic string) (version uint32, body []byte, err error) {
+func readVersioned(fsys vfs.FS, name, magic string) (version uint32, body []byte, err error) {
 	raw, err := readWhole(fsys, name)
 	if err != nil {
 		return 0, nil, err
@@ -77,7 +78,7 @@ func readVersioned(fsys FS, name, magic string) (version uint32, body []byte, er
 	return version, body, nil
 }
 
-func readWhole(fsys FS, name string) (raw []byte, err error) {
+func readWhole(fsys vfs.FS, name string) (raw []byte, err error) {
 	f, err := fsys.Open(name, false)
 	if err != nil {
 		return nil, err
@@ -104,12 +105,12 @@ func readWhole(fsys FS, name string) (raw []byte, err error) {
 // second, on the directory, keeps the old file from coming back.
 //
 // After ErrNoSpace the old file is unchanged.
-func writeSmallFile(fsys FS, name, magic string, body []byte, durable bool) error {
+func writeSmallFile(fsys vfs.FS, name, magic string, body []byte, durable bool) error {
 	return writeSealed(fsys, name, sealEnvelope(magic, body), durable)
 }
 
 // writeSealed is like writeSmallFile, for content that has its header already.
-func writeSealed(fsys FS, name string, raw []byte, durable bool) error {
+func writeSealed(fsys vfs.FS, name string, raw []byte, durable bool) error {
 	if err := writeTmp(fsys, name+tmpSuffix, raw, durable); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
@@ -126,7 +127,7 @@ func writeSealed(fsys FS, name string, raw []byte, durable bool) error {
 }
 
 // writeTmp writes a temporary file. If the disk is full, it removes the file again and returns ErrNoSpace.
-func writeTmp(fsys FS, name string, raw []byte, durable bool) error {
+func writeTmp(fsys vfs.FS, name string, raw []byte, durable bool) error {
 	err := noSpace(writeWhole(fsys, name, raw, durable))
 	if errors.Is(err, ErrNoSpace) {
 		return errors.Join(err, removeFile(fsys, name))
@@ -134,7 +135,7 @@ func writeTmp(fsys FS, name string, raw []byte, durable bool) error {
 	return err
 }
 
-func writeWhole(fsys FS, name string, raw []byte, durable bool) (err error) {
+func writeWhole(fsys vfs.FS, name string, raw []byte, durable bool) (err error) {
 	f, err := fsys.Open(name, true)
 	if err != nil {
 		return err
@@ -158,7 +159,7 @@ func writeWhole(fsys FS, name string, raw []byte, durable bool) (err error) {
 }
 
 // overwrite replaces a file in place, without an fsync. A crash or an error can leave it damaged.
-func overwrite(fsys FS, name string, raw []byte) (err error) {
+func overwrite(fsys vfs.FS, name string, raw []byte) (err error) {
 	f, err := fsys.Open(name, true)
 	if err != nil {
 		return noSpace(err)
@@ -175,7 +176,7 @@ func overwrite(fsys FS, name string, raw []byte) (err error) {
 }
 
 // removeFile removes a file if it exists.
-func removeFile(fsys FS, name string) error {
+func removeFile(fsys vfs.FS, name string) error {
 	if err := fsys.Remove(name); err != nil && !isNotExist(err) {
 		return fmt.Errorf("remove %s: %w", name, err)
 	}

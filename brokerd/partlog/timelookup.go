@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // found is the result of a lookup by timestamp.
@@ -79,7 +80,7 @@ func (l *Log) NextTimestamp(offset, upTo int64) (timestamp int64, ok bool, err e
 				return err
 			}
 			var last recordbatch.Header
-			err = s.visit(position, func(_ File, h recordbatch.Header, _ int64) (more bool, _ error) {
+			err = s.visit(position, func(_ vfs.File, h recordbatch.Header, _ int64) (more bool, _ error) {
 				if last = h; h.LastOffset() >= from && h.LastOffset() < to {
 					timestamp, ok = timestampFrom(h, from), h.RecordCount > 0 && !h.IsControl() || skipped == skippedBatchesMax
 					skipped++
@@ -106,7 +107,7 @@ func (l *Log) verifyOnce(v *view, from, end int64, last recordbatch.Header) erro
 	if slot.Load() == sum {
 		return nil
 	}
-	err := v.visitVerified(from, end, func(_ File, h recordbatch.Header, _ int64) (bool, error) { return h != last, nil })
+	err := v.visitVerified(from, end, func(_ vfs.File, h recordbatch.Header, _ int64) (bool, error) { return h != last, nil })
 	if err == nil {
 		slot.Store(sum)
 	}
@@ -140,7 +141,7 @@ func (l *Log) firstAtOrAfter(v *view, end, ts int64) (found, error) {
 			return nothingFound, err
 		}
 		hit := nothingFound
-		err = v.visitVerified(from, end, func(file File, h recordbatch.Header, position int64) (more bool, err error) {
+		err = v.visitVerified(from, end, func(file vfs.File, h recordbatch.Header, position int64) (more bool, err error) {
 			if h.MaxTimestamp < ts {
 				return true, nil
 			}
@@ -173,7 +174,7 @@ func (l *Log) newest(v *view, end int64) (int64, error) {
 			continue
 		}
 		// The segment's highest timestamp is outside the readable range, so scan the batches inside it.
-		err = v.visitVerified(s.base, end, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
+		err = v.visitVerified(s.base, end, func(_ vfs.File, h recordbatch.Header, _ int64) (bool, error) {
 			newest = max(newest, h.MaxTimestamp)
 			return true, nil
 		})
@@ -188,8 +189,8 @@ func (l *Log) newest(v *view, end int64) (int64, error) {
 func (v *view) from(offset int64) []*segment { return v.segments[v.indexOf(offset):] }
 
 // visit calls visitor for each batch header from position on, until visitor returns false.
-func (s *segment) visit(position int64, visitor func(file File, h recordbatch.Header, position int64) (more bool, err error)) error {
-	return s.withFile(func(file File) error {
+func (s *segment) visit(position int64, visitor func(file vfs.File, h recordbatch.Header, position int64) (more bool, err error)) error {
+	return s.withFile(func(file vfs.File) error {
 		window := seekWindows.Get().(*[]byte)
 		defer seekWindows.Put(window)
 		w := s.walker(file, *window, position)
@@ -216,7 +217,7 @@ func (s *segment) visit(position int64, visitor func(file File, h recordbatch.He
 //
 // If the records cannot be decoded, it returns the start of the batch, so a consumer that seeks there misses nothing.
 // Any client can produce such a batch, and an error here would take the log directory offline.
-func (l *Log) firstInBatch(file File, h recordbatch.Header, position, from, ts int64) (found, error) {
+func (l *Log) firstInBatch(file vfs.File, h recordbatch.Header, position, from, ts int64) (found, error) {
 	start := found{offset: from, timestamp: h.MaxTimestamp, epoch: h.LeaderEpoch, ok: true}
 	if l.opts.Timestamps == nil || h.Size() > math.MaxInt32 {
 		return start, nil

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // TruncateTo removes the batch that contains offset and all later ones. It does nothing if offset is at or above the
@@ -125,7 +127,7 @@ func (l *Log) runTruncation(change func() error) error {
 // boundary returns the base offset and position of the batch that contains
 // offset.
 func (s *segment) boundary(offset int64) (end, position int64, err error) {
-	err = s.withFile(func(file File) error {
+	err = s.withFile(func(file vfs.File) error {
 		h, at, err := s.find(file, offset)
 		end, position = h.BaseOffset, at
 		return err
@@ -236,7 +238,7 @@ func (s *segment) cutTo(position int64) error {
 			return err
 		}
 	}
-	err := s.withFile(func(file File) error {
+	err := s.withFile(func(file vfs.File) error {
 		return errors.Join(file.Truncate(position), file.Sync())
 	})
 	if err != nil {
@@ -277,7 +279,7 @@ func (l *Log) startOver(v *view, offset int64) error {
 	if err := unlessNoSpace(empty.create()); err != nil {
 		return err
 	}
-	if err := empty.withFile(File.Sync); err != nil {
+	if err := empty.withFile(vfs.File.Sync); err != nil {
 		return err
 	}
 	l.flushed.Store(offset)

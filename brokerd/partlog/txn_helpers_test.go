@@ -8,6 +8,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 const abort, commit = false, true
@@ -109,7 +110,7 @@ func (x *txnLog) kill(lost ...string) {
 			x.must(x.disk.Remove(dir + "/" + name))
 		}
 	}
-	x.opts.FS, x.opts.Files = x.disk, partlog.NewFileBudget(8)
+	x.opts.FS, x.opts.Files = x.disk, vfs.NewFileBudget(8)
 	x.l = mustOpen(x.t, x.opts)
 }
 

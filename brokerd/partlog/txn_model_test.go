@@ -12,6 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 var txnSeeds = flag.Int("txn-seeds", 0, "number of random logs with transactions; a tenth as many also crash at every write")
@@ -201,7 +202,7 @@ func (m *txnModel) reopen(disk *partlogtest.CrashFS) error {
 			return err
 		}
 	}
-	m.disk, m.opts.FS, m.opts.Files = disk, disk, partlog.NewFileBudget(8)
+	m.disk, m.opts.FS, m.opts.Files = disk, disk, vfs.NewFileBudget(8)
 	l, err := partlog.Open(dir, m.opts)
 	if err == nil {
 		m.l = l

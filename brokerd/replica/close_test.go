@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // slowDisk blocks every sync until released is closed.
@@ -21,13 +22,13 @@ type slowDisk struct {
 	waiting atomic.Int32
 }
 
-func (d *slowDisk) Open(name string, create bool) (partlog.File, error) {
+func (d *slowDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := d.badDisk.Open(name, create)
 	return slowFile{f, d}, err
 }
 
 type slowFile struct {
-	partlog.File
+	vfs.File
 	disk *slowDisk
 }
 
@@ -73,7 +74,7 @@ func TestLogsAreClosedTogether(t *testing.T) {
 		}
 		for i := range held {
 			dir := filepath.Join(root, fmt.Sprint(i))
-			if s, err := partlog.Inspect(partlog.OSFS{}, dir); err != nil || s.Clean == (dir == bad) || s.EndOffset != 3 && dir != bad {
+			if s, err := partlog.Inspect(vfs.OSFS{}, dir); err != nil || s.Clean == (dir == bad) || s.EndOffset != 3 && dir != bad {
 				t.Errorf("%s: %+v, %v", dir, s, err)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/loglimit"
@@ -65,7 +66,7 @@ type directory struct {
 	// testDue asks for one test write; see Manager.applyBrokers.
 	testDue atomic.Bool
 	// fs is Config.Log.FS.
-	fs   partlog.FS
+	fs   vfs.FS
 	host *host
 
 	// written is the content of the checkpoint file, and encoded the buffer for the next one. runMaintenance owns them, and

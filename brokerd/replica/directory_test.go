@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -24,7 +24,7 @@ var errDisk = errors.New("input/output error")
 
 // badDisk is the real file system, except that breakBelow makes one directory fail.
 type badDisk struct {
-	partlog.OSFS
+	vfs.OSFS
 	// beforeSync, if set, runs before each sync of a file, and can fail it.
 	beforeSync atomic.Pointer[func(name string) error]
 
@@ -49,7 +49,7 @@ func (b *badDisk) check(name string) error {
 	return nil
 }
 
-func (b *badDisk) Open(name string, create bool) (partlog.File, error) {
+func (b *badDisk) Open(name string, create bool) (vfs.File, error) {
 	if err := b.check(name); err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (b *badDisk) MkdirAll(dir string) error {
 }
 
 type badFile struct {
-	partlog.File
+	vfs.File
 	disk *badDisk
 	name string
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -113,7 +114,7 @@ func (d *directory) measure() {
 
 // acceptsWrites writes, syncs and removes a test file. It returns false if there was no space for it.
 func (d *directory) acceptsWrites() bool {
-	fsys, name := cmp.Or[partlog.FS](d.fs, partlog.OSFS{}), filepath.Join(d.Path, probeFile)
+	fsys, name := cmp.Or[vfs.FS](d.fs, vfs.OSFS{}), filepath.Join(d.Path, probeFile)
 	f, err := fsys.Open(name, true)
 	if err == nil {
 		_, err = f.WriteAt(make([]byte, probeBytes), 0)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -49,7 +50,7 @@ func NewPartitionDriver(id fsm.PartitionID, topic string, log *partlog.Log, high
 }
 
 // KeepTailsIn sets the directory for the records that the replica cuts off, which must exist.
-func (d *PartitionDriver) KeepTailsIn(fsys partlog.FS, dir string) {
+func (d *PartitionDriver) KeepTailsIn(fsys vfs.FS, dir string) {
 	d.p.tails = tailStore{fs: fsys, dir: dir}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
@@ -50,7 +51,7 @@ func (m *Manager) newHost(d *directory) *host {
 		flushLog:        func(l *partlog.Log) error { return d.journal.Flush(l) },
 		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
 		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting, logger: m.logger, repairs: m.repairs,
-		tails: tailStore{fs: cmp.Or[partlog.FS](m.cfg.Log.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},
+		tails: tailStore{fs: cmp.Or[vfs.FS](m.cfg.Log.FS, vfs.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -78,7 +79,7 @@ func ReplayJournal(path string, logger hclog.Logger) error {
 
 // RemoveCompleteMarks durably removes the complete marks of all logs in a log directory, for example because it may be a
 // stale copy. It returns their number. fsys may be nil.
-func RemoveCompleteMarks(fsys partlog.FS, path string) (removed int, err error) {
+func RemoveCompleteMarks(fsys vfs.FS, path string) (removed int, err error) {
 	dir := filepath.Join(path, stray.PartitionsDir)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

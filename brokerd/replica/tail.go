@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // tailStore is the place where a partition saves the records that it cuts off. Without a file system it saves none.
 type tailStore struct {
-	fs  partlog.FS
+	fs  vfs.FS
 	dir string
 	// large passes a copy to Manager.copyLargeTails. It is unbuffered, so a send succeeds only while no copy runs. If it
 	// is nil, the fetcher copies all tails.

@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
@@ -66,7 +67,7 @@ func divergesAt(offset int64) fetchedData {
 }
 
 // keptTails describes each tail by the records that it really has.
-func keptTails(t *testing.T, disk partlog.FS) []string {
+func keptTails(t *testing.T, disk vfs.FS) []string {
 	t.Helper()
 	tails, err := stray.ListTails(disk, testTailsDir)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -210,7 +211,7 @@ func (s *Store) Any() bool {
 
 // Inspect returns the offsets and epochs of a stray's log without opening it.
 func (s *Store) Inspect(n Name) (partlog.Summary, error) {
-	return partlog.Inspect(partlog.OSFS{}, s.path(n.String()))
+	return partlog.Inspect(vfs.OSFS{}, s.path(n.String()))
 }
 
 func (s *Store) count(id fsm.PartitionID, by int) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -92,7 +93,7 @@ func TestAnInterruptedDeleteLeavesALogWithoutAGap(t *testing.T) {
 			return os.RemoveAll(path)
 		}
 		err := s.Delete(testID)
-		names, listErr := partlog.OSFS{}.ReadDir(dir)
+		names, listErr := vfs.OSFS{}.ReadDir(dir)
 		slices.Sort(names)
 		if done := removed == len(segments); (err == nil) != done || (listErr != nil) != done || !slices.Equal(names, segments[:len(segments)-removed]) {
 			t.Fatalf("after %d removals: files %q, %v, %v", removed, names, err, listErr)

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -109,7 +109,7 @@ func decodeTail(header []byte) (Tail, error) {
 //
 // recordEpoch is the leader epoch of the last record. Together with the offsets it identifies the records. So a
 // truncation that is repeated after a crash replaces its own file, but never a file with other records.
-func SaveTail(fsys partlog.FS, dir string, t Tail, recordEpoch int32, records func(io.Writer) error) (string, error) {
+func SaveTail(fsys vfs.FS, dir string, t Tail, recordEpoch int32, records func(io.Writer) error) (string, error) {
 	name := filepath.Join(dir, fmt.Sprintf("%s@%d-%d.%d", PartitionName(t.ID), t.First, t.Last, recordEpoch))
 	// The fetchers of two leader epochs can overlap, and must not share a file.
 	path, unfinished := name+tailSuffix, fmt.Sprintf("%s.%d%s", name, t.LeaderEpoch, unfinishedSuffix)
@@ -131,7 +131,7 @@ func SaveTail(fsys partlog.FS, dir string, t Tail, recordEpoch int32, records fu
 	return path, nil
 }
 
-func writeTail(fsys partlog.FS, path string, t Tail, records func(io.Writer) error) (err error) {
+func writeTail(fsys vfs.FS, path string, t Tail, records func(io.Writer) error) (err error) {
 	header, err := t.header()
 	if err != nil {
 		return err
@@ -158,9 +158,9 @@ func writeTail(fsys partlog.FS, path string, t Tail, records func(io.Writer) err
 }
 
 // ListTails describes the tails in dir, oldest first.
-func ListTails(fsys partlog.FS, dir string) ([]Tail, error) { return listTails(fsys, dir, tailSuffix) }
+func ListTails(fsys vfs.FS, dir string) ([]Tail, error) { return listTails(fsys, dir, tailSuffix) }
 
-func listTails(fsys partlog.FS, dir, suffix string) ([]Tail, error) {
+func listTails(fsys vfs.FS, dir, suffix string) ([]Tail, error) {
 	names, err := fsys.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("list tails: %w", err)
@@ -183,7 +183,7 @@ func listTails(fsys partlog.FS, dir, suffix string) ([]Tail, error) {
 
 // ReadTail describes the tail at path. Unless visit is nil, it also calls visit for each batch, and stops at the first
 // error, such as a damaged batch.
-func ReadTail(fsys partlog.FS, path string, visit func(batch []byte) error) (t Tail, err error) {
+func ReadTail(fsys vfs.FS, path string, visit func(batch []byte) error) (t Tail, err error) {
 	t = Tail{Path: path, GivenUp: strings.HasSuffix(path, givenUpSuffix)}
 	file, err := fsys.Open(path, false)
 	if err != nil {
@@ -200,7 +200,7 @@ func ReadTail(fsys partlog.FS, path string, visit func(batch []byte) error) (t T
 }
 
 // describe fills in t from its file.
-func (t *Tail) describe(file partlog.File) error {
+func (t *Tail) describe(file vfs.File) error {
 	size, err := file.Size()
 	if err != nil {
 		return err

@@ -7,18 +7,18 @@ import (
 	"os"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // unfinishedAge is the time without a write after which an unfinished tail counts as left behind by a crash.
 const unfinishedAge = 5 * time.Minute
 
 // Tails describes all tails, oldest first.
-func (s *Store) Tails() ([]Tail, error) { return ListTails(partlog.OSFS{}, s.path("")) }
+func (s *Store) Tails() ([]Tail, error) { return ListTails(vfs.OSFS{}, s.path("")) }
 
 // GivenUp is like Tails, but reads only the tails that may hold acknowledged records.
 func (s *Store) GivenUp() ([]Tail, error) {
-	return listTails(partlog.OSFS{}, s.path(""), givenUpSuffix)
+	return listTails(vfs.OSFS{}, s.path(""), givenUpSuffix)
 }
 
 // RemoveTail deletes a tail permanently. It returns nil if the tail does not exist.
@@ -32,7 +32,7 @@ func (s *Store) RemoveTail(t Tail) error {
 // purgeTails deletes the tails that p selects. Lack of space is no reason to delete records that were given up or cut by
 // recovery, because the tail may be their only copy.
 func (s *Store) purgeTails(p Policy) error {
-	unfinished, err := listTails(partlog.OSFS{}, s.path(""), unfinishedSuffix)
+	unfinished, err := listTails(vfs.OSFS{}, s.path(""), unfinishedSuffix)
 	if err != nil {
 		return err
 	}

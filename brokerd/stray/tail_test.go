@@ -10,15 +10,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 )
 
 func saveTail(t testing.TB, dir string, givenUp bool, since time.Time) string {
 	t.Helper()
 	tail := Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, Topic: "t", First: 7, Last: 7, GivenUp: givenUp, Since: since}
-	path, err := SaveTail(partlog.OSFS{}, dir, tail, 1, func(w io.Writer) error {
+	path, err := SaveTail(vfs.OSFS{}, dir, tail, 1, func(w io.Writer) error {
 		batch, err := recordbatch.Build([]recordbatch.Record{{Value: []byte("v")}}, recordbatch.BuildOptions{BaseOffset: 7})
 		_, writeErr := w.Write(batch)
 		return errors.Join(err, writeErr)
@@ -35,7 +35,7 @@ func TestLowSpaceDoesNotPurgeWhatRecoveryHasCut(t *testing.T) {
 		t.Fatal(err)
 	}
 	tail := Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, LeaderEpoch: CutByRecovery, Since: time.Unix(1e9, 0)}
-	path, err := SaveTail(partlog.OSFS{}, s.path(""), tail, CutByRecovery, func(io.Writer) error { return nil })
+	path, err := SaveTail(vfs.OSFS{}, s.path(""), tail, CutByRecovery, func(io.Writer) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func FuzzReadTail(f *testing.F) {
 			t.Fatal(err)
 		}
 		var read []byte
-		_, err := ReadTail(partlog.OSFS{}, path, func(batch []byte) error { read = append(read, batch...); return nil })
+		_, err := ReadTail(vfs.OSFS{}, path, func(batch []byte) error { read = append(read, batch...); return nil })
 		if err == nil && !bytes.Equal(read, file[tailHeaderBytes:]) || err != nil && bytes.Equal(file, whole) {
 			t.Fatalf("read %d of %d bytes: %v", len(read), len(file), err)
 		}

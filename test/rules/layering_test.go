@@ -65,6 +65,7 @@ var layers = []string{
 	"brokerd/refusal",
 	"brokerd/sasl",
 	"brokerd/recordbatch",
+	"brokerd/vfs",
 	"brokerd/partlog",
 	"brokerd/partlog/partlogtest",
 	"brokerd/lifecycle",

@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/internal/invariants"
@@ -155,7 +155,7 @@ type Sim struct {
 	check   *checker
 	// txns is nil in a run without transactions.
 	txns     *txnChecker
-	files    *partlog.FileBudget
+	files    *vfs.FileBudget
 	empty    *fsm.Image
 	limits   controller.Limits
 	defaults controller.Defaults
@@ -210,7 +210,7 @@ type Stats struct {
 func New(opt Options) *Sim {
 	opt.leaveOut()
 	s := &Sim{
-		opt: opt, plant: opt.Plant, rnd: rand.New(rand.NewPCG(opt.Seed, 0x51)), files: partlog.NewFileBudget(1 << 16),
+		opt: opt, plant: opt.Plant, rnd: rand.New(rand.NewPCG(opt.Seed, 0x51)), files: vfs.NewFileBudget(1 << 16),
 		limits: controller.DefaultLimits(), defaults: controller.KafkaDefaults(),
 		stats: Stats{elections: map[string]int{}, petitions: map[bool]int{}, adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{}},
 	}

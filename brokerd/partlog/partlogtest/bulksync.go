@@ -3,18 +3,18 @@ package partlogtest
 import (
 	"slices"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
-var _ partlog.BulkSyncer = (*CrashFS)(nil)
+var _ vfs.BulkSyncer = (*CrashFS)(nil)
 
-// Device implements partlog.BulkSyncer.
+// Device implements vfs.BulkSyncer.
 func (*CrashFS) Device(string) (id uint64, ok bool) { return 0, true }
 
-// WritebackError implements partlog.BulkSyncer. CrashFS reports every failed write immediately.
-func (*CrashFS) WritebackError(partlog.File) error { return nil }
+// WritebackError implements vfs.BulkSyncer. CrashFS reports every failed write immediately.
+func (*CrashFS) WritebackError(vfs.File) error { return nil }
 
-// SyncDevice implements partlog.BulkSyncer. Hook sees it as an operation of kind "syncfs".
+// SyncDevice implements vfs.BulkSyncer. Hook sees it as an operation of kind "syncfs".
 func (c *CrashFS) SyncDevice(dir string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 )
 
 // ErrPowerCut is what every operation returns once the power is off.
@@ -68,7 +68,7 @@ type change struct {
 	data []byte
 }
 
-var _ partlog.FS = (*CrashFS)(nil)
+var _ vfs.FS = (*CrashFS)(nil)
 
 // New returns an empty disk.
 func New() *CrashFS {
@@ -279,7 +279,7 @@ func (d *directory) change(change func(names map[string]*inode)) {
 	d.pending = append(d.pending, change)
 }
 
-// MkdirAll implements partlog.FS.
+// MkdirAll implements vfs.FS.
 func (c *CrashFS) MkdirAll(dir string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -293,7 +293,7 @@ func (c *CrashFS) MkdirAll(dir string) error {
 	return nil
 }
 
-// ReadDir implements partlog.FS.
+// ReadDir implements vfs.FS.
 func (c *CrashFS) ReadDir(dir string) ([]string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -304,8 +304,8 @@ func (c *CrashFS) ReadDir(dir string) ([]string, error) {
 	return slices.Sorted(maps.Keys(d.names)), c.look()
 }
 
-// Open implements partlog.FS.
-func (c *CrashFS) Open(name string, create bool) (partlog.File, error) {
+// Open implements vfs.FS.
+func (c *CrashFS) Open(name string, create bool) (vfs.File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d, base, err := c.directoryOf(name)
@@ -329,7 +329,7 @@ func (c *CrashFS) Open(name string, create bool) (partlog.File, error) {
 	return &file{fs: c, name: name, node: node}, nil
 }
 
-// Rename implements partlog.FS.
+// Rename implements vfs.FS.
 func (c *CrashFS) Rename(oldName, newName string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -355,7 +355,7 @@ func (c *CrashFS) Rename(oldName, newName string) error {
 	return nil
 }
 
-// Remove implements partlog.FS.
+// Remove implements vfs.FS.
 func (c *CrashFS) Remove(name string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -373,7 +373,7 @@ func (c *CrashFS) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll implements partlog.FS.
+// RemoveAll implements vfs.FS.
 func (c *CrashFS) RemoveAll(dir string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -384,7 +384,7 @@ func (c *CrashFS) RemoveAll(dir string) error {
 	return nil
 }
 
-// SyncDir implements partlog.FS. Syncing a directory's parent makes the
+// SyncDir implements vfs.FS. Syncing a directory's parent makes the
 // directory itself durable.
 func (c *CrashFS) SyncDir(dir string) error {
 	c.mu.Lock()

@@ -52,7 +52,7 @@ func (f *file) WriteAt(b []byte, at int64) (int, error) {
 	return len(written), err
 }
 
-// Truncate implements partlog.File.
+// Truncate implements vfs.File.
 func (f *file) Truncate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -75,7 +75,7 @@ func (f *file) apply(ch change) {
 	f.node.modified = f.fs.clock()
 }
 
-// Sync implements partlog.File.
+// Sync implements vfs.File.
 func (f *file) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -89,21 +89,21 @@ func (f *file) Sync() error {
 	return nil
 }
 
-// Size implements partlog.File.
+// Size implements vfs.File.
 func (f *file) Size() (int64, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	return int64(len(f.node.data)), f.usable()
 }
 
-// ModTime implements partlog.File.
+// ModTime implements vfs.File.
 func (f *file) ModTime() (time.Time, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	return f.node.modified, f.usable()
 }
 
-// SetModTime implements partlog.File.
+// SetModTime implements vfs.File.
 func (f *file) SetModTime(t time.Time) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -96,7 +97,7 @@ func TestPurgeKeepsWhatIsLeftOfADamagedLog(t *testing.T) {
 	dir := strayed(t, true)
 	logs, _ := filepath.Glob(filepath.Join(dir, stray.Dir, "*"))
 	tail := stray.Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, LeaderEpoch: stray.CutByRecovery, Since: time.Unix(1e9, 0)}
-	_, err := stray.SaveTail(partlog.OSFS{}, filepath.Join(dir, stray.Dir), tail, tail.LeaderEpoch, func(io.Writer) error { return nil })
+	_, err := stray.SaveTail(vfs.OSFS{}, filepath.Join(dir, stray.Dir), tail, tail.LeaderEpoch, func(io.Writer) error { return nil })
 	if err := errors.Join(err, (&partlog.Damage{Err: partlog.ErrCorruptBatch}).Save(nil, logs[0])); err != nil {
 		t.Fatal(err)
 	}

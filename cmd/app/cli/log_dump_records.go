@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
@@ -34,7 +35,7 @@ type dumpedHeader struct {
 
 // tail prints the records that a replica has cut off. It describes them on notes, so that the output has only records.
 func (d *dump) tail(path string, notes io.Writer) error {
-	t, err := stray.ReadTail(partlog.OSFS{}, path, nil)
+	t, err := stray.ReadTail(vfs.OSFS{}, path, nil)
 	if err != nil {
 		return d.readError(err)
 	}
@@ -50,13 +51,13 @@ func (d *dump) tail(path string, notes io.Writer) error {
 	fmt.Fprintf(output.Escape(notes), "%s of %s-%d %s (leader epoch %d, %s)\n",
 		inspect.OffsetRange(t.First, t.Last), t.Topic, t.ID.Partition, what, t.LeaderEpoch, t.Since.UTC().Format(time.RFC3339))
 	d.from = max(d.from, t.First) // the first batch can begin with deleted records
-	_, err = stray.ReadTail(partlog.OSFS{}, path, d.recordBatch)
+	_, err = stray.ReadTail(vfs.OSFS{}, path, d.recordBatch)
 	return d.readError(err)
 }
 
 // replica prints the records in the directory of a replica or a stray.
 func (d *dump) replica(dir string, notes io.Writer) error {
-	if names, _ := (partlog.OSFS{}).ReadDir(dir); slices.ContainsFunc(names, partlog.IsJournalMark) { // Inspect reports an error
+	if names, _ := (vfs.OSFS{}).ReadDir(dir); slices.ContainsFunc(names, partlog.IsJournalMark) { // Inspect reports an error
 		fmt.Fprintln(notes, "this log uses the broker's journal; after a power failure, its end can be missing or look corrupt until the broker has started")
 	}
 	log, err := partlog.Inspect(nil, dir)

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -41,7 +42,7 @@ func batchOfEachCodec(t *testing.T) (batches []byte, want []dumpedRecord) {
 func saveTail(t *testing.T, dir string, givenUp bool, batches []byte) string {
 	t.Helper()
 	tail := stray.Tail{ID: fsm.PartitionID{Topic: fsm.UUID{15: 1}}, Topic: "orders", First: 1, Last: 9, GivenUp: givenUp, Since: time.Now()}
-	path, err := stray.SaveTail(partlog.OSFS{}, dir, tail, 0, func(w io.Writer) error { _, err := w.Write(batches); return err })
+	path, err := stray.SaveTail(vfs.OSFS{}, dir, tail, 0, func(w io.Writer) error { _, err := w.Write(batches); return err })
 	if err != nil {
 		t.Fatal(err)
 	}

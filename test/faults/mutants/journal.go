@@ -17,7 +17,7 @@ var journal = Suite{
 		{File: "brokerd/partlog/journal_mark.go", Old: "err := l.flush()", New: `err := func() error { if mutated("J3") { return nil }; return l.flush() }()`},
 		{File: "brokerd/partlog/journal_mark.go", Old: "fresh = true", New: `fresh = l.view.Load().active().fresh || !mutated("J4")`},
 		withoutCall("brokerd/partlog/journal.go", "inParallel(logs, (*Log).flushCommitted)", "J5"),
-		withoutCall("brokerd/partlog/journal_replay.go", "h.with(File.Sync)", "J6"),
+		withoutCall("brokerd/partlog/journal_replay.go", "h.With(vfs.File.Sync)", "J6"),
 		unless("brokerd/partlog/journal_replay.go", "if %s {", "at > end", "damage"),
 		before("brokerd/partlog/journal_replay.go", "_, err = RemoveCompleteMark", "gap", "return nil"),
 		either("brokerd/partlog/complete.go", "if %s {", "l.recovered.LostTo == NoOffset", "loss"),

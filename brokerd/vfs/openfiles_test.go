@@ -1,4 +1,4 @@
-package partlog
+package vfs
 
 import (
 	"errors"
@@ -11,42 +11,42 @@ import (
 func TestBudgetClosesWhatIsNotUsed(t *testing.T) {
 	const limit = 10
 	budget, dir := NewFileBudget(limit), t.TempDir()
-	handles := make([]*handle, 40)
+	handles := make([]*Handle, 40)
 	for i := range handles {
-		handles[i] = newHandle(OSFS{}, budget, fmt.Sprintf("%s/%d", dir, i), true)
+		handles[i] = NewHandle(OSFS{}, budget, fmt.Sprintf("%s/%d", dir, i), true)
 	}
 	for round := range 3 {
 		for i, h := range handles {
-			file, err := h.acquire()
+			file, err := h.Acquire()
 			if err != nil {
 				t.Fatal(err)
 			}
 			if _, err := file.WriteAt([]byte{byte(i)}, int64(round)); err != nil {
 				t.Fatal(err)
 			}
-			h.release()
+			h.Release()
 			if n := budget.Open(); n > limit {
 				t.Fatalf("%d files are open", n)
 			}
 		}
 	}
 	for i, h := range handles {
-		file, err := h.acquire()
+		file, err := h.Acquire()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if size, err := file.Size(); size != 3 || err != nil {
 			t.Fatalf("file %d: %d bytes, %v", i, size, err)
 		}
-		if err := errors.Join(h.drop()); err != nil {
+		if err := errors.Join(h.Drop()); err != nil {
 			t.Fatal(err)
 		}
 		// The file stays open until it is released.
 		if _, err := file.Size(); err != nil {
 			t.Fatal(err)
 		}
-		h.release()
-		if _, err := h.acquire(); !errors.Is(err, fs.ErrClosed) {
+		h.Release()
+		if _, err := h.Acquire(); !errors.Is(err, fs.ErrClosed) {
 			t.Fatal(err)
 		}
 	}
@@ -57,10 +57,10 @@ func TestBudgetClosesWhatIsNotUsed(t *testing.T) {
 
 func TestBudgetNeverClosesWhatIsInUse(t *testing.T) {
 	budget, dir := NewFileBudget(minOpenFiles), t.TempDir()
-	var held []*handle
+	var held []*Handle
 	for i := range 3 * minOpenFiles {
-		h := newHandle(OSFS{}, budget, fmt.Sprintf("%s/%d", dir, i), true)
-		if _, err := h.acquire(); err != nil {
+		h := NewHandle(OSFS{}, budget, fmt.Sprintf("%s/%d", dir, i), true)
+		if _, err := h.Acquire(); err != nil {
 			t.Fatal(err)
 		}
 		held = append(held, h)
@@ -69,13 +69,13 @@ func TestBudgetNeverClosesWhatIsInUse(t *testing.T) {
 		if h.file == nil {
 			t.Fatal("a file in use was closed")
 		}
-		h.release()
+		h.Release()
 	}
-	one := newHandle(OSFS{}, budget, dir+"/one", true)
-	if _, err := one.acquire(); err != nil {
+	one := NewHandle(OSFS{}, budget, dir+"/one", true)
+	if _, err := one.Acquire(); err != nil {
 		t.Fatal(err)
 	}
-	one.release()
+	one.Release()
 	if n := budget.Open(); n > minOpenFiles {
 		t.Fatalf("%d files are open", n)
 	}
@@ -83,19 +83,19 @@ func TestBudgetNeverClosesWhatIsInUse(t *testing.T) {
 
 func TestBudgetUnderContention(t *testing.T) {
 	budget, dir := NewFileBudget(minOpenFiles), t.TempDir()
-	handles := make([]*handle, 30)
+	handles := make([]*Handle, 30)
 	for i := range handles {
-		handles[i] = newHandle(OSFS{}, budget, fmt.Sprintf("%s/%d", dir, i), true)
+		handles[i] = NewHandle(OSFS{}, budget, fmt.Sprintf("%s/%d", dir, i), true)
 	}
 	var wg sync.WaitGroup
 	for worker := range 4 {
 		wg.Go(func() {
 			for i := range 2000 {
 				h := handles[(i*7+worker*11)%len(handles)]
-				file, err := h.acquire()
+				file, err := h.Acquire()
 				if err == nil {
 					_, err = file.Size()
-					h.release()
+					h.Release()
 				}
 				if err != nil {
 					t.Error(err)
@@ -109,7 +109,7 @@ func TestBudgetUnderContention(t *testing.T) {
 		t.Fatalf("%d files are open", n)
 	}
 	for _, h := range handles {
-		if err := h.drop(); err != nil {
+		if err := h.Drop(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -1,4 +1,4 @@
-package partlog
+package vfs
 
 import (
 	"errors"
@@ -7,15 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var _ BulkSyncer = OSFS{}
-
 // Device implements BulkSyncer. It accepts only local file systems on which syncfs(2) is as strong as fsync(2). On FUSE,
 // for example, syncfs may return before the data is durable.
 func (OSFS) Device(dir string) (id uint64, ok bool) {
 	var fsys unix.Statfs_t
 	var file unix.Stat_t
 	if unix.Statfs(dir, &fsys) != nil || unix.Stat(dir, &file) != nil {
-		return 0, false // Close reports what is wrong with the directory
+		return 0, false // the next access reports what is wrong with the directory
 	}
 	kind := uint32(fsys.Type)
 	return file.Dev, kind == unix.EXT4_SUPER_MAGIC || kind == unix.XFS_SUPER_MAGIC || kind == unix.BTRFS_SUPER_MAGIC

@@ -1,6 +1,6 @@
 //go:build unix
 
-package partlog
+package vfs
 
 import "syscall"
 

@@ -1,4 +1,4 @@
-package partlog
+package vfs
 
 import (
 	"errors"
@@ -28,7 +28,7 @@ type FileBudget struct {
 	mu sync.Mutex
 	// open lists the handles with an open file. clock is the hand of the CLOCK eviction algorithm, which approximates
 	// LRU without locking mu on every read.
-	open  []*handle
+	open  []*Handle
 	clock int
 }
 
@@ -41,9 +41,6 @@ func NewFileBudget(limit int) *FileBudget {
 	return &FileBudget{limit: max(limit, minOpenFiles)}
 }
 
-// sharedFiles is the default of Options.Files.
-var sharedFiles = sync.OnceValue(func() *FileBudget { return NewFileBudget(0) })
-
 // Open returns how many files are open now.
 func (b *FileBudget) Open() int {
 	b.mu.Lock()
@@ -55,7 +52,7 @@ func (b *FileBudget) Open() int {
 //
 // It skips a handle whose lock is held, and gives up after two rounds. Waiting for a free slot could deadlock, because
 // a read holds its segment open while it opens the index.
-func (b *FileBudget) admit(h *handle) {
+func (b *FileBudget) admit(h *Handle) {
 	b.mu.Lock()
 	h.slot = len(b.open)
 	b.open = append(b.open, h)
@@ -80,7 +77,7 @@ func (b *FileBudget) admit(h *handle) {
 
 // evictedFile is a file taken from its handle and not closed yet.
 type evictedFile struct {
-	from *handle
+	from *Handle
 	file File
 }
 
@@ -94,7 +91,7 @@ func (e evictedFile) close() {
 }
 
 // forget removes a handle whose file is being closed.
-func (b *FileBudget) forget(h *handle) {
+func (b *FileBudget) forget(h *Handle) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if h.slot >= 0 {
@@ -102,7 +99,7 @@ func (b *FileBudget) forget(h *handle) {
 	}
 }
 
-func (b *FileBudget) remove(h *handle) {
+func (b *FileBudget) remove(h *Handle) {
 	last := len(b.open) - 1
 	b.open[h.slot] = b.open[last]
 	b.open[h.slot].slot = h.slot
@@ -110,16 +107,16 @@ func (b *FileBudget) remove(h *handle) {
 	h.slot = -1
 }
 
-// handle is a file that is opened on demand and may be closed while it is idle.
+// Handle is a file that is opened on demand and may be closed while it is idle.
 //
-//	          acquire              release
+//	          Acquire              Release
 //	closed ------------> in use <-----------> idle
-//	   ^                           acquire      |
+//	   ^                           Acquire      |
 //	   +---------------- evict -----------------+
 //
-// drop is final in every state. A dropped handle must not reopen its file, because after a truncation or compaction the
+// Drop is final in every state. A dropped handle must not reopen its file, because after a truncation or compaction the
 // same name can belong to a different segment.
-type handle struct {
+type Handle struct {
 	fs     FS
 	budget *FileBudget
 	name   string
@@ -135,23 +132,39 @@ type handle struct {
 	refs    int
 	used    bool
 	dropped bool
-	// err is the error from closing an evicted file. Writes may have been lost, so acquire returns it from then on.
+	// err is the error from closing an evicted file. Writes may have been lost, so Acquire returns it from then on.
 	err error
 }
 
-func newHandle(fsys FS, budget *FileBudget, name string, create bool) *handle {
-	return &handle{fs: fsys, budget: budget, name: name, create: create, slot: -1}
+// NewHandle returns a closed handle. If create is true, the first Acquire creates a missing file.
+func NewHandle(fsys FS, budget *FileBudget, name string, create bool) *Handle {
+	return &Handle{fs: fsys, budget: budget, name: name, create: create, slot: -1}
 }
 
-// missing reports whether the file has not been created yet.
-func (h *handle) missing() bool {
+// Name returns the path of the file.
+func (h *Handle) Name() string { return h.name }
+
+// ReserveRegion reports whether the budget allows one more open region. ReleaseRegion must then follow.
+func (h *Handle) ReserveRegion() bool {
+	if h.budget.regions.Add(1) > int64(h.budget.limit/regionsPart) {
+		h.ReleaseRegion()
+		return false
+	}
+	return true
+}
+
+// ReleaseRegion ends a reservation of ReserveRegion.
+func (h *Handle) ReleaseRegion() { h.budget.regions.Add(-1) }
+
+// Missing reports whether the file has not been created yet.
+func (h *Handle) Missing() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.create
 }
 
-// acquire returns the open file; release must follow.
-func (h *handle) acquire() (File, error) {
+// Acquire returns the open file; Release must follow.
+func (h *Handle) Acquire() (File, error) {
 	h.mu.Lock()
 	if file, err := h.acquireLocked(); file != nil || err != nil {
 		h.mu.Unlock()
@@ -166,18 +179,18 @@ func (h *handle) acquire() (File, error) {
 	return h.install(opened)
 }
 
-// with runs use on the open file.
-func (h *handle) with(use func(File) error) error {
-	file, err := h.acquire()
+// With runs use on the open file.
+func (h *Handle) With(use func(File) error) error {
+	file, err := h.Acquire()
 	if err != nil {
 		return err
 	}
-	defer h.release()
+	defer h.Release()
 	return use(file)
 }
 
 // acquireLocked returns the file and adds a reference. It returns nil if the file is not open.
-func (h *handle) acquireLocked() (File, error) {
+func (h *Handle) acquireLocked() (File, error) {
 	if h.dropped {
 		return nil, fmt.Errorf("%s: %w", h.name, fs.ErrClosed)
 	}
@@ -192,7 +205,7 @@ func (h *handle) acquireLocked() (File, error) {
 }
 
 // install stores a newly opened file. If another goroutine was faster, it closes opened and returns the other file.
-func (h *handle) install(opened File) (File, error) {
+func (h *Handle) install(opened File) (File, error) {
 	h.mu.Lock()
 	file, err := h.acquireLocked()
 	if file != nil || err != nil {
@@ -206,9 +219,9 @@ func (h *handle) install(opened File) (File, error) {
 	return file, err
 }
 
-// release ends a use of the file. If the segment was deleted in the meantime, the last user closes it. Retention
+// Release ends a use of the file. If the segment was deleted in the meantime, the last user closes it. Retention
 // therefore needs no delay like Kafka's file.delete.delay.ms.
-func (h *handle) release() {
+func (h *Handle) Release() {
 	h.mu.Lock()
 	h.refs--
 	var last File
@@ -224,7 +237,7 @@ func (h *handle) release() {
 }
 
 // evict detaches and returns the file. It returns nil if the file is in use or was used since the last call.
-func (h *handle) evict() File {
+func (h *Handle) evict() File {
 	if !h.mu.TryLock() {
 		return nil
 	}
@@ -238,8 +251,8 @@ func (h *handle) evict() File {
 	return file
 }
 
-// drop closes the handle permanently. If the file is in use, the last release closes it.
-func (h *handle) drop() error {
+// Drop closes the handle permanently. If the file is in use, the last Release closes it.
+func (h *Handle) Drop() error {
 	h.mu.Lock()
 	h.dropped = true
 	var file File

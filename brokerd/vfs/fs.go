@@ -1,15 +1,14 @@
-package partlog
+package vfs
 
 import (
 	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"syscall"
 	"time"
 )
 
-// FS is the file system interface of this package. Tests use partlogtest.CrashFS to simulate a power cut at any
+// FS is a file system. Tests use partlogtest.CrashFS to simulate a power cut at any
 // operation.
 type FS interface {
 	// MkdirAll is like os.MkdirAll.
@@ -44,6 +43,39 @@ type File interface {
 	ModTime() (time.Time, error)
 	// SetModTime sets the modification time.
 	SetModTime(t time.Time) error
+}
+
+// BulkSyncer is an FS that can sync a whole file system with one call.
+type BulkSyncer interface {
+	// Device identifies the file system of dir. It returns false if SyncDevice is not reliable there.
+	Device(dir string) (id uint64, ok bool)
+	// SyncDevice makes all data and all names on the file system of dir durable.
+	SyncDevice(dir string) error
+	// WritebackError returns an error if the kernel has failed to write some of the file's data to disk.
+	WritebackError(file File) error
+}
+
+// SendableFile is a File that can pass its pages to a socket. Only such a file has regions.
+type SendableFile interface {
+	File
+	// Sent returns the last mark that a process has set since the machine started, or 0.
+	Sent() (int64, error)
+	// MarkSent stores a mark with the file. It need not survive a restart of the machine.
+	MarkSent(mark int64) error
+	// SendTo sends n bytes from position on, and returns how many it sent. That is less than n only with an error.
+	SendTo(socket syscall.RawConn, position int64, n int) (int, error)
+}
+
+// WriteStarter is a File whose writeback can start before a sync.
+type WriteStarter interface {
+	// StartWrite starts the writeback from offset on, and does not wait for it.
+	StartWrite(offset int64) error
+}
+
+// SpaceChecker is a File that can check the free space of its file system.
+type SpaceChecker interface {
+	// CheckSpace returns ENOSPC if the file system has fewer free bytes.
+	CheckSpace(bytes int64) error
 }
 
 // OSFS is the operating system's file system.
@@ -119,5 +151,3 @@ func (f osFile) ModTime() (time.Time, error) {
 }
 
 func (f osFile) SetModTime(t time.Time) error { return os.Chtimes(f.Name(), t, t) }
-
-func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

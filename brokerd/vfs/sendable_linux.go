@@ -1,4 +1,4 @@
-package partlog
+package vfs
 
 import (
 	"bytes"
@@ -69,8 +69,8 @@ func (f osFile) SendTo(socket syscall.RawConn, position int64, n int) (sent int,
 	return sent, err
 }
 
-// checkSpace returns ENOSPC if the file system has fewer free bytes.
-func (f osFile) checkSpace(bytes int64) error {
+// CheckSpace implements SpaceChecker.
+func (f osFile) CheckSpace(bytes int64) error {
 	var stat unix.Statfs_t
 	if err := f.control("fstatfs", func(fd int) error { return unix.Fstatfs(fd, &stat) }); err != nil {
 		return err

@@ -1,4 +1,4 @@
-package partlog
+package vfs
 
 import (
 	"errors"
@@ -7,13 +7,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A caller's type assertion fails silently, so the compiler checks the optional abilities here.
+var (
+	_ BulkSyncer   = OSFS{}
+	_ SendableFile = osFile{}
+	_ WriteStarter = osFile{}
+	_ SpaceChecker = osFile{}
+)
+
 // Sync implements File. Unlike fsync(2), fdatasync(2) does not wait for the modification time.
 func (f osFile) Sync() error {
 	return f.control("fdatasync", unix.Fdatasync)
 }
 
-// startWrite starts the writeback of the file from offset on.
-func (f osFile) startWrite(offset int64) error {
+// StartWrite implements WriteStarter.
+func (f osFile) StartWrite(offset int64) error {
 	err := f.control("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, offset, 0, unix.SYNC_FILE_RANGE_WRITE) })
 	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, os.ErrPermission) { // sandboxes refuse the call
 		return nil
