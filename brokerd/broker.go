@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -19,12 +18,12 @@ import (
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/lag"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/brokerd/txn"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
@@ -42,11 +41,8 @@ type Broker struct {
 	refusals *refusal.List
 	// incarnation is a random id that identifies this process.
 	incarnation fsm.UUID
-	// previousEpoch is the broker epoch of the last process if it stopped cleanly, else -1.
-	previousEpoch int64
-	// intactSince is the broker epoch since which the logs have lost no write, or unknownEpoch. See bootmark.go.
-	intactSince int64
-	directories *directories
+	lastStop    logdir.LastStop
+	directories *logdir.Set
 	bound       []boundListener
 
 	metadata *metadata.Follower
@@ -97,9 +93,6 @@ type Broker struct {
 	storedLevel int32
 }
 
-// MetadataName is the default subdirectory for the metadata log.
-const MetadataName = "metadata"
-
 // boundListener is an open listener with its advertised address.
 type boundListener struct {
 	net.Listener
@@ -118,7 +111,7 @@ func Open(cfg Config) (_ *Broker, err error) {
 		return nil, exit.Refused("set log.dirs", "no log directory is configured")
 	}
 	if cfg.MetadataDir == "" {
-		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], MetadataName)
+		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], logdir.MetadataName)
 	}
 	cfg.logMemory()
 	logger := refusal.Watch(cfg.Logger)
@@ -129,38 +122,27 @@ func Open(cfg Config) (_ *Broker, err error) {
 			err = errors.Join(err, b.release())
 		}
 	}()
-	if b.directories, err = openDirectories(cfg.Dirs, cfg.MetadataDir, cfg.NodeID); err != nil {
+	if b.directories, err = logdir.Open(cfg.Dirs, cfg.MetadataDir, cfg.NodeID); err != nil {
 		return nil, err
 	}
-	b.restrictFiles()
+	b.directories.RestrictFiles(cfg.MetadataDir, logger)
 	if err := b.bind(); err != nil {
 		return nil, err
 	}
 	if err := b.openMetadata(); err != nil {
 		return nil, err
 	}
-	if err := b.rememberDirectories(); err != nil {
+	if err := b.directories.Remember(cfg.MetadataDir, logger); err != nil {
 		return nil, err
 	}
-	if err := b.checkLastStop(); err != nil {
+	if b.lastStop, err = b.directories.CheckLastStop(cfg.BootID, cfg.LogFS, logger); err != nil {
 		return nil, err
 	}
-	b.directories.logOffline(b.logger)
+	b.directories.LogOffline(b.logger)
 	if err := b.assemble(); err != nil {
 		return nil, err
 	}
 	return b, nil
-}
-
-// restrictFiles removes the permissions of other users, for example after a directory was copied.
-func (b *Broker) restrictFiles() {
-	for _, d := range b.directories.online() {
-		disk.MakePrivate(b.logger, d.path, metaFile, disk.LockFile, cleanFile, bootFile, "high-watermarks", stray.PartitionsDir, stray.Dir, stray.AgesFile,
-			MetadataName+"*", partlog.JournalName+"*", "*.tmp")
-	}
-	if _, err := os.Stat(b.cfg.MetadataDir); err == nil {
-		disk.MakePrivate(b.logger, b.cfg.MetadataDir, "*.image", "*.log", knownFile, "*.tmp")
-	}
 }
 
 func (b *Broker) bind() error {
@@ -202,7 +184,7 @@ func (b *Broker) Addr(i int) net.Addr { return b.bound[i].Addr() }
 
 func (b *Broker) openMetadata() error {
 	follower, err := metadata.Open(metadata.Config{
-		Dir: b.cfg.MetadataDir, ClusterID: b.directories.clusterID(), Source: b.followQuorum, Logger: b.logger.Named("metadata"),
+		Dir: b.cfg.MetadataDir, ClusterID: b.directories.ClusterID(), Source: b.followQuorum, Logger: b.logger.Named("metadata"),
 	})
 	if err != nil {
 		return b.refuseMetadata(err)
@@ -214,7 +196,7 @@ func (b *Broker) openMetadata() error {
 	if b.past != nil {
 		b.applyDenials(b.past)
 	} else {
-		b.past = previousMetadata(b.cfg.MetadataDir) // its denials may cover the adopting quorum
+		b.past = logdir.PreviousMetadata(b.cfg.MetadataDir) // its denials may cover the adopting quorum
 	}
 	b.metadata.Subscribe(b.metadataChanged)
 	return nil
@@ -223,7 +205,7 @@ func (b *Broker) openMetadata() error {
 // assemble creates the broker's components.
 func (b *Broker) assemble() (err error) {
 	b.client, err = client.New(client.Config{
-		Controllers: b.cfg.Controllers, ClusterID: b.directories.clusterID(), Dial: b.cfg.Dial, TLS: b.cfg.ControllerTLS, Logger: b.logger.Named("client"),
+		Controllers: b.cfg.Controllers, ClusterID: b.directories.ClusterID(), Dial: b.cfg.Dial, TLS: b.cfg.ControllerTLS, Logger: b.logger.Named("client"),
 		Lineage: func() fsm.LineageID { lineage, _ := b.metadata.Position(); return lineage },
 	})
 	if err != nil {
@@ -289,9 +271,9 @@ func (b *Broker) refuseReplicas(err error) error {
 func (b *Broker) directoryHint(id fsm.PartitionID) string {
 	if b.past != nil {
 		p, _ := b.past.Partition(id)
-		for _, d := range b.directories.online() {
-			if d.meta.directory == p.DirectoryOf(b.cfg.NodeID) {
-				return "the last known metadata assigns the replica to " + d.path
+		for _, d := range b.directories.Online() {
+			if d.ID() == p.DirectoryOf(b.cfg.NodeID) {
+				return "the last known metadata assigns the replica to " + d.Path
 			}
 		}
 	}
@@ -313,7 +295,7 @@ func (b *Broker) newSession() *session {
 		life: lifecycle.New(), granted: defaultSessionTimeout, outages: b.outages,
 		registered: func(brokerEpoch int64) {
 			b.warnOnError("cannot write the boot mark; a crash will be treated as a power failure",
-				b.changeIdentity(func() error { return b.directories.markBoots(b.cfg.BootID, brokerEpoch) }))
+				b.changeIdentity(func() error { return b.directories.MarkBoots(b.cfg.BootID, brokerEpoch) }))
 		},
 		renewed: func(h replica.Heartbeat) { b.replicas.RenewLease(h) }, unwritable: b.unwritable, answered: b.checkOutdated,
 		epochChanged: func() {
@@ -365,7 +347,7 @@ func (b *Broker) release() error {
 		err = errors.Join(err, b.client.Close())
 	}
 	if b.directories != nil {
-		err = errors.Join(err, b.directories.unlock())
+		err = errors.Join(err, b.directories.Unlock())
 	}
 	return err
 }

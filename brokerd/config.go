@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/series"
 	txnstate "github.com/skiffmq/skiff/brokerd/txn/state"
@@ -147,7 +148,7 @@ func (c Config) withDefaults() Config {
 		c.DirectoryFailureTimeout = defaultDirectoryFailureTimeout
 	}
 	if c.BootID == "" {
-		c.BootID = systemBootID()
+		c.BootID = logdir.SystemBootID()
 	}
 	if c.InterBroker == "" && len(c.Listeners) > 0 {
 		c.InterBroker = c.Listeners[0].Name

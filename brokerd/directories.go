@@ -4,183 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"syscall"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
-	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// directory is one entry of log.dirs.
-type directory struct {
-	path string
-	// meta is the directory's identity, or nil if it could not be read.
-	meta *meta
-	lock *os.File
-	// fresh is set if this process created the identity, so the directory holds no data.
-	fresh bool
-	// failed is the error that made the directory unusable at startup. The replica manager tracks later failures.
-	failed error
-	// intactSince and markedNs mirror the boot mark. intactSince is unknownEpoch if there is no valid mark.
-	intactSince, markedNs int64
-}
-
-// directories holds all entries of log.dirs, in order.
-type directories struct {
-	list []*directory
-	// metadata is the directory that contains the metadata log, or nil if the log is elsewhere.
-	metadata *directory
-	// joins is the new cluster id during an adoption. An interrupted adoption may already have written it to some
-	// directories, so it does not count as a mismatch.
-	joins string
-}
-
-// openDirectories reads and locks the directories. A directory with an I/O error goes offline, and the broker starts
-// without it. A directory of another broker or cluster is an error.
-func openDirectories(paths []string, metadataDir string, nodeID int32) (*directories, error) {
-	ds := &directories{}
-	for _, path := range paths {
-		d := &directory{path: path}
-		ds.list = append(ds.list, d)
-		if within(path, metadataDir) && (ds.metadata == nil || len(path) > len(ds.metadata.path)) {
-			ds.metadata = d
-		}
-		err := d.open(nodeID)
-		if err == nil {
-			continue
-		}
-		if !diskFailed(err) {
-			return ds, err
-		}
-		d.failed = err
-	}
-	if err := ds.check(); err != nil {
-		return ds, err
-	}
-	return ds, nil
-}
-
-// logOffline logs the directories that were unusable at startup.
-func (ds *directories) logOffline(logger hclog.Logger) {
-	for _, d := range ds.list {
-		if d.failed != nil {
-			logger.Error("log directory is unusable; starting without it", "dir", d.path, "error", d.failed)
-		}
-	}
-}
-
-func (d *directory) open(nodeID int32) (err error) {
-	if d.meta, d.fresh, err = openMeta(d.path, nodeID); err != nil {
-		return err
-	}
-	d.lock, err = lockDirectory(d.path)
-	return err
-}
-
-// within reports whether path is dir or lies below it.
-func within(dir, path string) bool {
-	rel, err := filepath.Rel(dir, path)
-	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
-}
-
-// diskFailed reports whether err is an I/O or permission error, rather than a problem with the directory's content.
-func diskFailed(err error) bool {
-	var errno syscall.Errno
-	return errors.As(err, &errno) && errno != syscall.ENOENT && errno != syscall.EWOULDBLOCK
-}
-
-// check verifies that the directories are distinct, belong to one cluster, and are sufficient to start.
-func (ds *directories) check() error {
-	first := (*directory)(nil)
-	byID := map[fsm.UUID]*directory{}
-	for _, d := range ds.online() {
-		if twin := byID[d.meta.directory]; twin != nil {
-			return exit.Refused("remove the copy from log.dirs",
-				"%s and %s have the same directory id %s: one is a copy of the other", twin.meta.path, d.meta.path, d.meta.directory)
-		}
-		byID[d.meta.directory] = d
-		switch {
-		case d.meta.ClusterID == "" || d.meta.ClusterID == ds.joins:
-		case first == nil:
-			first = d
-		case first.meta.ClusterID != d.meta.ClusterID:
-			return exit.Refused("remove the other cluster's directory from log.dirs",
-				"%s belongs to cluster %s, %s to cluster %s", d.meta.path, d.meta.ClusterID, first.meta.path, first.meta.ClusterID)
-		}
-	}
-	switch {
-	case ds.metadata != nil && ds.metadata.failed != nil:
-		return ds.metadata.cannotStart("it holds the metadata log")
-	case first == nil && len(ds.online()) == 0:
-		return ds.list[0].cannotStart("no other directory is usable")
-	}
-	return nil
-}
-
-// cannotStart returns the error for a required directory that is unusable. Missing permissions and a read-only file
-// system stay a refusal, because a restart cannot fix them. Other disk errors may be temporary. A full disk
-// keeps its error too, so that the caller of Open can wait for space.
-func (d *directory) cannotStart(why string) error {
-	if errors.Is(d.failed, fs.ErrPermission) || errors.Is(d.failed, syscall.ENOTDIR) || errors.Is(d.failed, syscall.EROFS) || disk.IsFull(d.failed) {
-		return d.failed
-	}
-	// Do not wrap d.failed: it is a refusal, which would prevent a restart.
-	return fmt.Errorf("log directory %s is offline, and %s: %w: %s", d.path, why, replica.ErrStorage, d.failed.Error())
-}
-
-// online returns the directories that were usable at startup.
-func (ds *directories) online() []*directory {
-	return slices.DeleteFunc(slices.Clone(ds.list), func(d *directory) bool { return d.failed != nil })
-}
-
-// clusterID returns the stored cluster id, or "" if the broker has not joined a cluster yet.
-func (ds *directories) clusterID() string {
-	id := ""
-	for _, d := range ds.online() {
-		if its := d.meta.ClusterID; its != "" && (id == "" || id == ds.joins) {
-			id = its
-		}
-	}
-	return id
-}
-
-// pin permanently stores the cluster id in every directory.
-func (ds *directories) pin(clusterID string) error {
-	for _, d := range ds.online() {
-		if err := d.meta.pin(clusterID); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (ds *directories) unlock() error {
-	var err error
-	for _, d := range ds.list {
-		if d.lock != nil {
-			err = errors.Join(err, disk.Unlock(d.lock))
-		}
-	}
-	return err
-}
-
 func (b *Broker) replicaDirectories() []replica.Directory {
-	list := make([]replica.Directory, 0, len(b.directories.list))
-	for _, d := range b.directories.list {
-		r := replica.Directory{Path: d.path, Cordoned: slices.Contains(b.cfg.Cordoned, d.path), Failed: d.failed}
-		if d.meta != nil {
-			r.ID = d.meta.directory
-		}
-		list = append(list, r)
+	list := make([]replica.Directory, 0, len(b.directories.List))
+	for _, d := range b.directories.List {
+		cordoned := slices.Contains(b.cfg.Cordoned, d.Path)
+		list = append(list, replica.Directory{ID: d.ID(), Path: d.Path, Cordoned: cordoned, Failed: d.Failed})
 	}
 	return list
 }
@@ -229,7 +68,7 @@ const metadataWatchInterval = time.Second
 // It also does so if the controller does not record a failure within log.dir.failure.timeout.ms. The affected
 // partitions would otherwise keep a leader that cannot serve them.
 func (b *Broker) watchDirectories(ctx context.Context) error {
-	late := make(chan replica.DirectoryFailure, len(b.directories.list))
+	late := make(chan replica.DirectoryFailure, len(b.directories.List))
 	ticker := time.NewTicker(metadataWatchInterval)
 	defer ticker.Stop()
 	for {
@@ -241,7 +80,7 @@ func (b *Broker) watchDirectories(ctx context.Context) error {
 				return fmt.Errorf("the directory of the metadata log is gone: %w: %w", replica.ErrStorage, err)
 			}
 		case f := <-b.replicas.Failures():
-			b.warnOnError("cannot remove the boot mark of a failed log directory", b.changeIdentity(func() error { return unmarkBoot(f) }))
+			b.warnOnError("cannot remove the boot mark of a failed log directory", b.changeIdentity(func() error { return logdir.UnmarkBoot(f.Path) }))
 			if err := b.fatal(f); err != nil {
 				return err
 			}
@@ -260,24 +99,61 @@ func (b *Broker) watchDirectories(ctx context.Context) error {
 // fatal returns an error if the broker cannot continue without the failed directory.
 func (b *Broker) fatal(f replica.DirectoryFailure) error {
 	online, _ := b.usable()
-	switch m := b.directories.metadata; {
+	switch m := b.directories.Metadata; {
 	case len(online) == 0:
 		return fmt.Errorf("no log directory is left: %w", f.Err)
-	case m != nil && m.path == f.Path:
+	case m != nil && m.Path == f.Path:
 		return fmt.Errorf("the directory with the metadata log failed: %w", f.Err)
 	}
 	return nil
 }
 
-// lockDirectory keeps two brokers from writing to the same directory. The controller cannot prevent that: it sees the
-// same directory id and treats the second process as a restart of the first.
-func lockDirectory(dir string) (*os.File, error) {
-	f, err := disk.Lock(filepath.Join(dir, disk.LockFile))
-	if open, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, exit.Refused(disk.MakeWritableHint(), "cannot lock the data directory: %w", open)
+// storeLevel writes the cluster's level of skiff.version into the meta file of every online directory. An older build
+// then refuses the directories before it opens a log. It runs on the metadata follower's goroutine.
+//
+// A failure is only logged, and the next start tries again. The controller refuses to register an older build anyway.
+func (b *Broker) storeLevel(level int32) {
+	if level <= max(fsm.FirstLevel, b.storedLevel) {
+		return
 	}
-	if errors.Is(err, disk.ErrLocked) {
-		return nil, exit.Refused("stop it, or set log.dirs to another directory", "another process uses %s", dir)
+	b.storedLevel = level
+	b.warnOnError("failed to store the feature level", b.changeIdentity(func() (err error) {
+		online := map[string]bool{}
+		for _, d := range b.replicas.Directories() {
+			online[d.Path] = d.Err == nil
+		}
+		for _, d := range b.directories.Online() {
+			if online[d.Path] {
+				err = errors.Join(err, d.RaiseLevel(level, b.cfg.BootID))
+			}
+		}
+		return err
+	}))
+}
+
+// changeIdentity runs do while no other goroutine writes a meta file or a boot mark.
+func (b *Broker) changeIdentity(do func() error) error {
+	b.identityWriter <- struct{}{}
+	defer func() { <-b.identityWriter }()
+	return do()
+}
+
+// writeCleanStops writes the clean-stop marker to every online directory. Without a marker the next start still
+// finds the boot mark, so a full disk is not an error.
+func (b *Broker) writeCleanStops(epoch int64) error {
+	for _, d := range b.replicas.Directories() {
+		if d.Err != nil {
+			continue
+		}
+		// A log without records has only its directory, and closing it syncs nothing.
+		if err := disk.SyncDir(filepath.Join(d.Path, stray.PartitionsDir)); err != nil {
+			return fmt.Errorf("write the clean stop marker: %w", err)
+		}
+		if err := logdir.WriteCleanStop(d.Path, epoch); disk.IsFull(err) {
+			b.logger.Warn("no space for the clean stop marker; a reboot will be treated as a power failure", "dir", d.Path)
+		} else if err != nil {
+			return err
+		}
 	}
-	return f, err
+	return nil
 }

@@ -1,251 +1,22 @@
 package brokerd
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/internal/exit"
 )
-
-// paths returns paths of directories that do not exist yet.
-func paths(t *testing.T, names ...string) []string {
-	t.Helper()
-	base := t.TempDir()
-	var list []string
-	for _, name := range names {
-		list = append(list, filepath.Join(base, name))
-	}
-	return list
-}
-
-// opened opens directories, with the metadata log in the first, and unlocks them when the test ends.
-func opened(t *testing.T, dirs []string) (*directories, error) {
-	t.Helper()
-	ds, err := openDirectories(dirs, filepath.Join(dirs[0], MetadataName), 1)
-	t.Cleanup(func() {
-		if err := ds.unlock(); err != nil && !errors.Is(err, os.ErrClosed) {
-			t.Error(err)
-		}
-	})
-	return ds, err
-}
-
-// reopened opens directories that are not locked.
-func reopened(t *testing.T, dirs []string) (*directories, error) {
-	t.Helper()
-	ds, err := opened(t, dirs)
-	if e := ds.unlock(); e != nil {
-		t.Fatal(e)
-	}
-	return ds, err
-}
-
-func wantRefused(t *testing.T, err error, words ...string) {
-	t.Helper()
-	var refused *exit.Error
-	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || refused.Fix == "" {
-		t.Fatalf("want a refusal with a next step, got %v", err)
-	}
-	for _, w := range words {
-		if !strings.Contains(refused.Cause, w) {
-			t.Errorf("the refusal %q does not name %q", refused.Cause, w)
-		}
-	}
-}
-
-func TestEachDirectoryHasAnIdentityOfItsOwn(t *testing.T) {
-	dirs := paths(t, "a", "b", "c")
-	one, err := reopened(t, dirs[:1])
-	if err != nil || !one.list[0].fresh {
-		t.Fatal(err)
-	}
-	first := one.list[0].meta.directory
-	all, err := reopened(t, dirs)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if all.list[0].meta.directory != first || all.list[0].fresh || !all.list[1].fresh {
-		t.Fatal("the existing directory changed its id, or an added one is not fresh")
-	}
-	if err := all.pin("AAAAAAAAAAAAAAAAAAAAAQ"); err != nil {
-		t.Fatal(err)
-	}
-	again, err := reopened(t, []string{dirs[2], dirs[0], dirs[1]})
-	if err != nil || again.list[1].meta.directory != first || again.clusterID() != "AAAAAAAAAAAAAAAAAAAAAQ" {
-		t.Fatalf("in another order: %v", err)
-	}
-}
-
-func TestAForeignDirectoryIsRefused(t *testing.T) {
-	dirs := paths(t, "a", "b")
-	mine, err := reopened(t, dirs[:1])
-	if err == nil {
-		err = mine.pin("AAAAAAAAAAAAAAAAAAAAAQ")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	theirs, _, err := openMeta(dirs[1], 1)
-	if err == nil {
-		err = theirs.pin("BAAAAAAAAAAAAAAAAAAAAQ")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = reopened(t, dirs)
-	wantRefused(t, err, dirs[0], dirs[1], "AAAAAAAAAAAAAAAAAAAAAQ", "BAAAAAAAAAAAAAAAAAAAAQ")
-
-	theirs.NodeID = 2
-	if err := theirs.save(); err != nil {
-		t.Fatal(err)
-	}
-	_, err = reopened(t, dirs)
-	wantRefused(t, err, dirs[1], "broker 2")
-
-	copied, err := os.ReadFile(filepath.Join(dirs[0], metaFile))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dirs[1], metaFile), copied, 0o640)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = reopened(t, dirs)
-	wantRefused(t, err, dirs[0], dirs[1], "copy")
-
-	if err := errors.Join(os.Remove(filepath.Join(dirs[1], metaFile)), os.MkdirAll(filepath.Join(dirs[1], "partitions", "x"), 0o750)); err != nil {
-		t.Fatal(err)
-	}
-	_, err = reopened(t, dirs)
-	wantRefused(t, err, dirs[1], "identity")
-
-	lone := paths(t, "in-use")
-	if _, err := opened(t, lone); err != nil {
-		t.Fatal(err)
-	}
-	_, err = opened(t, append(paths(t, "other"), lone...))
-	wantRefused(t, err, lone[0], "another process")
-}
-
-// A failed directory is fatal only if it is the last one or holds the metadata log. The test replaces a directory with
-// a file, because permissions do not stop root.
-func TestABrokerStartsWithoutADirectory(t *testing.T) {
-	dirs := paths(t, "a", "b")
-	broken := func(dir string) {
-		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o750), os.WriteFile(dir, nil, 0o600)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	broken(dirs[1])
-	ds, err := reopened(t, dirs)
-	if err != nil || len(ds.online()) != 1 || ds.list[1].failed == nil {
-		t.Fatalf("%v, %d directories online", err, len(ds.online()))
-	}
-	if err := writeCleanStop(dirs[0], 7); err != nil {
-		t.Fatal(err)
-	}
-	if epoch, err := ds.consumeCleanStops(); err != nil || epoch != -1 {
-		t.Fatalf("the stop counts as clean despite an offline directory: epoch %d, %v", epoch, err)
-	}
-	broken(dirs[0])
-	if _, err := reopened(t, []string{dirs[1], dirs[0]}); err == nil {
-		t.Fatal("started with nothing")
-	}
-	if _, err := reopened(t, append(dirs[:1:1], paths(t, "well")...)); err == nil {
-		t.Fatal("started without the directory of the metadata log")
-	}
-}
-
-func TestACleanStopNeedsAMarkerInEveryDirectory(t *testing.T) {
-	dirs := paths(t, "a", "b")
-	if _, err := reopened(t, dirs); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		marks []int64
-		want  int64
-	}{{[]int64{7, 7}, 7}, {[]int64{7}, -1}, {[]int64{7, 8}, -1}, {nil, -1}} {
-		for i, epoch := range c.marks {
-			if err := writeCleanStop(dirs[i], epoch); err != nil {
-				t.Fatal(err)
-			}
-		}
-		ds, err := reopened(t, append(dirs, paths(t, "fresh")...))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, err := ds.consumeCleanStops(); got != c.want || err != nil {
-			t.Errorf("markers %v: epoch %d, %v, want %d", c.marks, got, err, c.want)
-		}
-		if got, err := ds.consumeCleanStops(); got != -1 || err != nil {
-			t.Errorf("markers %v speak twice: %d, %v", c.marks, got, err)
-		}
-	}
-}
-
-// A removed directory is logged once, with its path. A moved one is not logged.
-func TestADirectoryThatDisappearsIsNamedOnce(t *testing.T) {
-	dirs := paths(t, "a", "b", "c")
-	var log bytes.Buffer
-	remember := func(list ...string) string {
-		ds, err := reopened(t, list)
-		if err != nil {
-			t.Fatal(err)
-		}
-		log.Reset()
-		b := &Broker{cfg: Config{MetadataDir: filepath.Join(dirs[0], MetadataName)}, directories: ds, logger: hclog.New(&hclog.LoggerOptions{Output: &log})}
-		if err := errors.Join(os.MkdirAll(b.cfg.MetadataDir, 0o750), b.rememberDirectories()); err != nil {
-			t.Fatal(err)
-		}
-		return log.String()
-	}
-	known := filepath.Join(dirs[0], MetadataName, knownFile)
-	if said := remember(dirs[0]); said != "" {
-		t.Fatal(said)
-	}
-	if _, err := os.Stat(known); !errors.Is(err, os.ErrNotExist) {
-		t.Fatalf("a broker with one directory has a list of them: %v", err)
-	}
-	if said := remember(dirs...); said != "" {
-		t.Fatal(said)
-	}
-	moved := dirs[1] + "-moved"
-	if err := os.Rename(dirs[1], moved); err != nil {
-		t.Fatal(err)
-	}
-	if said := remember(dirs[0], moved, dirs[2]); said != "" {
-		t.Fatal(said)
-	}
-	if said := remember(dirs[0], moved); strings.Count(said, "\n") != 1 || !strings.Contains(said, dirs[2]) {
-		t.Fatalf("said %q", said)
-	}
-	if said := remember(dirs[0], moved); said != "" {
-		t.Fatalf("said again: %q", said)
-	}
-	if said := remember(dirs[0]); !strings.Contains(said, moved) {
-		t.Fatalf("said %q", said)
-	}
-	if err := os.WriteFile(known, []byte("SBLD and nonsense"), 0o640); err != nil {
-		t.Fatal(err)
-	}
-	if said := remember(dirs[0], moved); strings.Count(said, "\n") != 1 || !strings.Contains(said, "unreadable") {
-		t.Fatalf("of a damaged list: %q", said)
-	}
-}
 
 // Losing the last directory, or the one with the metadata log, stops the broker.
 func TestFatalDirectoryFailures(t *testing.T) {
-	dirs := paths(t, "a", "b", "c")
-	ds, err := reopened(t, dirs)
-	if err != nil {
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	ds, err := logdir.Open(dirs, filepath.Join(dirs[0], logdir.MetadataName), 1)
+	if err := errors.Join(err, ds.Unlock()); err != nil {
 		t.Fatal(err)
 	}
 	b := &Broker{directories: ds, session: &session{}, cfg: Config{}}
@@ -259,7 +30,7 @@ func TestFatalDirectoryFailures(t *testing.T) {
 		}
 	})
 	failure := func(i int) replica.DirectoryFailure {
-		return replica.DirectoryFailure{Directory: replica.Directory{ID: ds.list[i].meta.directory, Path: dirs[i]}, Err: replica.ErrStorage}
+		return replica.DirectoryFailure{Directory: replica.Directory{ID: ds.List[i].ID(), Path: dirs[i]}, Err: replica.ErrStorage}
 	}
 	if err := b.fatal(failure(1)); err != nil {
 		t.Errorf("losing one of three directories is fatal: %v", err)
@@ -268,7 +39,7 @@ func TestFatalDirectoryFailures(t *testing.T) {
 		t.Errorf("without the metadata log: %v", err)
 	}
 	online, cordoned := b.usable()
-	if len(online) != 3 || len(cordoned) != 0 || fsm.UUID(online[0]) != ds.list[0].meta.directory {
+	if len(online) != 3 || len(cordoned) != 0 || fsm.UUID(online[0]) != ds.List[0].ID() {
 		t.Errorf("online %x, cordoned %x", online, cordoned)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -15,9 +15,9 @@ const hungAfter = 5 * time.Second
 // directoryHealth describes the log directories. If the metadata log is outside of them, it adds that directory while
 // it hangs.
 func (b *Broker) directoryHealth() (list []*quorumv1.DirectoryHealth) {
-	waiting, holder := b.metadata.Waiting(), b.directories.metadata
+	waiting, holder := b.metadata.Waiting(), b.directories.Metadata
 	for _, d := range b.replicas.DirectoryHealth() {
-		if holder != nil && holder.path == d.Path {
+		if holder != nil && holder.Path == d.Path {
 			d.Waiting = max(d.Waiting, waiting)
 		}
 		list = append(list, describeDirectory(d))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
@@ -68,9 +69,9 @@ func (b *Broker) start(ctx context.Context) *running {
 	r.reporting.Go(func() { b.lag.Run(sessionCtx) })
 	r.reporting.Go(func() { b.assigner.run(sessionCtx) })
 	r.reporting.Go(func() { report(b.watchDirectories(sessionCtx)) })
-	b.logger.Info("broker started", "broker", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.online()),
-		"address", b.bound[0].Addr().String(), "metadata_offset", b.metadata.Applied(), "clean", b.previousEpoch >= 0,
-		"intact", b.intactSince != unknownEpoch)
+	b.logger.Info("broker started", "broker", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.Online()),
+		"address", b.bound[0].Addr().String(), "metadata_offset", b.metadata.Applied(), "clean", b.lastStop.CleanEpoch >= 0,
+		"intact", b.lastStop.IntactSince != logdir.UnknownEpoch)
 	return r
 }
 
@@ -82,17 +83,17 @@ func (b *Broker) registration(ctx context.Context) (*controllerv1.RegisterReques
 			return nil, ctx.Err()
 		}
 	}
-	if err := b.changeIdentity(func() error { return b.directories.pin(b.client.ClusterID()) }); err != nil {
+	if err := b.changeIdentity(func() error { return b.directories.Pin(b.client.ClusterID()) }); err != nil {
 		return nil, err
 	}
 	online, cordoned := b.usable()
 	req := &controllerv1.RegisterRequest{
-		ClusterId: b.client.ClusterID(), BrokerId: b.cfg.NodeID, IncarnationId: b.incarnation.Bytes(), PreviousBrokerEpoch: b.previousEpoch,
-		Directories: online, CordonedDirectories: cordoned,
+		ClusterId: b.client.ClusterID(), BrokerId: b.cfg.NodeID, IncarnationId: b.incarnation.Bytes(),
+		PreviousBrokerEpoch: b.lastStop.CleanEpoch, Directories: online, CordonedDirectories: cordoned,
 		Features: fsm.FeaturesProto(fsm.Supported()), MinInsyncReplicas: b.cfg.Topics.MinInSyncReplicas(),
 	}
-	if b.intactSince != unknownEpoch {
-		req.IntactSinceBrokerEpoch = &b.intactSince
+	if b.lastStop.IntactSince != logdir.UnknownEpoch {
+		req.IntactSinceBrokerEpoch = &b.lastStop.IntactSince
 	}
 	if b.cfg.HasRack {
 		req.Rack = &b.cfg.Rack

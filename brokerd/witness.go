@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -82,7 +83,7 @@ func (b *Broker) reportPositions(ctx context.Context) {
 		if img := b.metadata.Image(); img != nil {
 			p := b.witness.position(img)
 			p.BrokerId, p.Faulty = b.cfg.NodeID, b.metadata.Alarm() != nil
-			p.Intact = b.intactSince != unknownEpoch || b.previousEpoch >= 0
+			p.Intact = b.lastStop.IntactSince != logdir.UnknownEpoch || b.lastStop.CleanEpoch >= 0
 			b.client.ReportPosition(ctx, p, img)
 		}
 	}

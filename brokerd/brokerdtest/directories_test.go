@@ -18,6 +18,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -479,7 +480,7 @@ func TestADirectoryThatIsDeletedGoesOffline(t *testing.T) {
 		if n := j.Brokers[0].Status().Replicas.DirectoriesOffline; n != 1 {
 			t.Errorf("%d directories are offline", n)
 		}
-		for i, path := range []string{filepath.Join(j.dirs[0], brokerd.MetadataName), j.Brokers[1].Dir} {
+		for i, path := range []string{filepath.Join(j.dirs[0], logdir.MetadataName), j.Brokers[1].Dir} {
 			if err := os.RemoveAll(path); err != nil {
 				t.Fatal(err)
 			}

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -151,7 +151,7 @@ func adopt(t *testing.T, b *brokerdtest.Broker, theirs *fsm.Image) {
 	t.Helper()
 	before := list(t, b, "partitions")
 	for range 2 { // a plan changes nothing
-		a, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: theirs})
+		a, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: theirs})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -162,14 +162,14 @@ func adopt(t *testing.T, b *brokerdtest.Broker, theirs *fsm.Image) {
 			t.Fatal(err)
 		}
 	}
-	a, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: theirs})
+	a, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: theirs})
 	if err == nil {
 		err = errors.Join(a.Run(), a.Close())
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: theirs})
+	again, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: theirs})
 	if err != nil || again.NotNeeded == "" {
 		t.Fatalf("adopted, there is still something to do: %+v, %v", again, err)
 	}
@@ -191,15 +191,15 @@ func TestAnotherClusterIsNotAdoptedByTheWay(t *testing.T) {
 		}
 		c.DestroyQuorum()
 		theirs := c.RestoreElsewhere(saved).ClusterID
-		_, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
+		_, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
 		var refused *exit.Error
 		if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, ours) || !strings.Contains(refused.Cause, theirs) || !strings.Contains(refused.Fix, "--cluster-id "+theirs) {
 			t.Fatalf("%v, %+v", err, refused)
 		}
-		if _, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image(), ClusterID: ours}); err == nil {
+		if _, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image(), ClusterID: ours}); err == nil {
 			t.Fatal("adopted under the wrong name")
 		}
-		a, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image(), ClusterID: theirs})
+		a, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image(), ClusterID: theirs})
 		if err == nil {
 			err = errors.Join(a.Run(), a.Close())
 		}

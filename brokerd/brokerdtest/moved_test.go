@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -183,7 +183,7 @@ func TestAnAdoptedBrokerKnowsWhatWasMoved(t *testing.T) {
 			if err := c.Ended(b); err == nil {
 				t.Fatalf("I19: %s follows another lineage", b.Name)
 			}
-			a, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
+			a, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
 			if err == nil {
 				err = errors.Join(a.Run(), a.Close())
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -115,7 +115,7 @@ func returnToOriginal(t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broke
 	if refused, ok := exit.AsRefused(err); !ok || !strings.Contains(refused.Fix, "skiff broker adopt") {
 		t.Fatalf("the broker exits with %v, want a refusal that suggests an adoption", err)
 	}
-	adoption, err := brokerd.PlanAdoption(brokerd.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
+	adoption, err := logdir.PlanAdoption(logdir.AdoptConfig{Dirs: []string{b.Dir}, Theirs: c.Image()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,6 +72,7 @@ var layers = []string{
 	"brokerd/metadata",
 	"brokerd/stray",
 	"brokerd/replica",
+	"brokerd/logdir",
 	"brokerd/pattern",
 	"brokerd/shard/machine",
 	"brokerd/shard",

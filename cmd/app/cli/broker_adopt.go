@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
@@ -90,7 +90,7 @@ func (a *adopting) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return exit.Failed("", "%v", err)
 	}
-	plan, err := brokerd.PlanAdoption(brokerd.AdoptConfig{
+	plan, err := logdir.PlanAdoption(logdir.AdoptConfig{
 		Dirs: dirs, MetadataDir: a.metadataDir, Theirs: theirs, ClusterID: a.clusterID,
 		Logger: hclog.New(&hclog.LoggerOptions{Name: "adopt", Output: cmd.ErrOrStderr()}),
 	})
@@ -114,7 +114,7 @@ func absolute(dirs []string) ([]string, error) {
 }
 
 // apply prints the adoption plan. With --yes it executes the plan first.
-func (a *adopting) apply(cmd *cobra.Command, plan *brokerd.Adoption, result adoptResult) error {
+func (a *adopting) apply(cmd *cobra.Command, plan *logdir.Adoption, result adoptResult) error {
 	result.Changed = a.yes && plan.NotNeeded == ""
 	if result.Changed {
 		if err := plan.Run(); err != nil {
@@ -145,7 +145,7 @@ func adoptError(err error) error {
 	return exit.Failed("", "adopt: %v", err)
 }
 
-func describeAdoption(dir string, plan *brokerd.Adoption, theirs *fsm.Image) adoptResult {
+func describeAdoption(dir string, plan *logdir.Adoption, theirs *fsm.Image) adoptResult {
 	r := adoptResult{
 		BrokerID: plan.NodeID, Directory: dir, To: theirs.Lineage().ID.String(), FromCluster: plan.OldClusterID, ToCluster: theirs.ClusterID(),
 		NotNeeded: plan.NotNeeded, Kept: []string{}, Put: []putReplica{}, Aside: plan.Aside,

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/raftstore"
@@ -44,7 +44,7 @@ func readWitness(name, path string, withRaftState bool) (bootstrap.Copy, error) 
 		w.AddImage(from.image)
 		return bootstrap.Copy{Witness: w, Load: func(_ context.Context, next int64) (*fsm.Image, error) { return raftstore.ReadImageAt(path, next) }}, err
 	}
-	id, err := brokerd.ReadNodeID(path)
+	id, err := logdir.ReadNodeID(path)
 	if err != nil {
 		id = recovery.NoBroker // a metadata log alone is a valid copy, but its broker still counts as absent
 	}

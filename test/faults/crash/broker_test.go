@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/test/faults/crash"
 )
@@ -27,7 +28,7 @@ func TestNewBrokerDirectoriesSurviveAPowerCut(t *testing.T) {
 	crash.Scenario{
 		Command: func(dir string) *exec.Cmd { return process("broker", dir) },
 		Check: func(t testing.TB, dir string, _ crash.Cut) {
-			for _, name := range []string{"meta", brokerd.MetadataName, stray.PartitionsDir, stray.Dir} {
+			for _, name := range []string{"meta", logdir.MetadataName, stray.PartitionsDir, stray.Dir} {
 				if _, err := os.Stat(filepath.Join(dir, "new", "logs", name)); err != nil {
 					t.Error(err)
 				}

@@ -8,7 +8,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -98,8 +98,8 @@ func (c *call) storageInfo(file string) error {
 	dirs, clusterID := []string{}, ""
 	if node.Broker == nil {
 		dirs = append(dirs, node.Quorum.DataDir)
-	} else if dirs = node.Broker.LogDirs; brokerd.StoredClusterID(dirs) != "" {
-		clusterID = "cluster.id=" + brokerd.StoredClusterID(dirs) + ", "
+	} else if dirs = node.Broker.LogDirs; logdir.StoredClusterID(dirs) != "" {
+		clusterID = "cluster.id=" + logdir.StoredClusterID(dirs) + ", "
 	}
 	if _, err := os.Stat(dirs[0]); err != nil {
 		c.printf("Found problem:\n  %s is not formatted.\n\n", dirs[0])

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -60,7 +60,7 @@ func (c *Container) returningBroker() *quorumv1.BrokerPosition {
 	if c.Config.Broker == nil {
 		return nil
 	}
-	stored := brokerd.StoredClusterID(c.Config.Broker.LogDirs)
+	stored := logdir.StoredClusterID(c.Config.Broker.LogDirs)
 	if stored == "" || c.Config.ClusterID != "" && c.Config.ClusterID != stored {
 		return nil
 	}

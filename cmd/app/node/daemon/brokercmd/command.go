@@ -20,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/group/state/consumer"
 	"github.com/skiffmq/skiff/brokerd/kafka"
+	"github.com/skiffmq/skiff/brokerd/logdir"
 	"github.com/skiffmq/skiff/brokerd/refusal"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/series"
@@ -196,7 +197,7 @@ func groupLimits(g config.Groups) state.Limits {
 // metadataDir returns the directory of the metadata log. Inside a log directory it gets its own subdirectory.
 func metadataDir(cfg *config.Broker) string {
 	if slices.Contains(cfg.LogDirs, cfg.MetadataDir) {
-		return filepath.Join(cfg.MetadataDir, brokerd.MetadataName)
+		return filepath.Join(cfg.MetadataDir, logdir.MetadataName)
 	}
 	return cfg.MetadataDir
 }

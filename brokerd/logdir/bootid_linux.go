@@ -1,13 +1,13 @@
-package brokerd
+package logdir
 
 import (
 	"os"
 	"strings"
 )
 
-// systemBootID returns the kernel's boot id, or "" if it cannot be read. A container sees the id of its host, which is
+// SystemBootID returns the kernel's boot id, or "" if it cannot be read. A container sees the id of its host, which is
 // correct because the host owns the page cache.
-func systemBootID() string {
+func SystemBootID() string {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return ""

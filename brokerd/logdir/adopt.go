@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import (
 	"cmp"
@@ -54,7 +54,7 @@ type Adoption struct {
 	Aside string
 
 	cfg  AdoptConfig
-	dirs *directories
+	dirs *Set
 }
 
 // PutReplica is a replica that becomes a stray.
@@ -76,7 +76,7 @@ func PlanAdoption(cfg AdoptConfig) (_ *Adoption, err error) {
 	}
 	a := &Adoption{cfg: cfg}
 	if a.dirs, err = existingDirectories(cfg.Dirs, cfg.Theirs.ClusterID()); err == nil {
-		a.NodeID, a.OldClusterID = a.dirs.list[0].meta.NodeID, a.dirs.clusterID()
+		a.NodeID, a.OldClusterID = a.dirs.List[0].meta.NodeID, a.dirs.ClusterID()
 		err = a.plan()
 	}
 	if err != nil {
@@ -87,16 +87,16 @@ func PlanAdoption(cfg AdoptConfig) (_ *Adoption, err error) {
 
 // existingDirectories reads and locks a broker's directories, all of which must exist. joins is the id of the adopting
 // cluster.
-func existingDirectories(paths []string, joins string) (*directories, error) {
-	ds := &directories{joins: joins}
+func existingDirectories(paths []string, joins string) (*Set, error) {
+	ds := &Set{joins: joins}
 	for _, path := range paths {
 		m, err := readMeta(path)
 		if err != nil {
 			return ds, err
 		}
-		d := &directory{path: path, meta: m}
-		ds.list = append(ds.list, d)
-		if err := m.checkNode(ds.list[0].meta.NodeID); err != nil {
+		d := &Dir{Path: path, meta: m}
+		ds.List = append(ds.List, d)
+		if err := m.checkNode(ds.List[0].meta.NodeID); err != nil {
 			return ds, err
 		}
 		if d.lock, err = lockDirectory(path); err != nil {
@@ -107,7 +107,7 @@ func existingDirectories(paths []string, joins string) (*directories, error) {
 }
 
 // Close unlocks the directories.
-func (a *Adoption) Close() error { return a.dirs.unlock() }
+func (a *Adoption) Close() error { return a.dirs.Unlock() }
 
 func (a *Adoption) plan() error {
 	if err := a.checkCluster(); err != nil {
@@ -126,7 +126,7 @@ func (a *Adoption) plan() error {
 	if found {
 		a.Aside = fmt.Sprintf("%s%s%s", a.cfg.MetadataDir, asideMark, time.Now().UTC().Format("20060102T150405.000Z"))
 	}
-	for _, d := range a.dirs.list {
+	for _, d := range a.dirs.List {
 		if err := a.planDirectory(d); err != nil {
 			return err
 		}
@@ -137,9 +137,9 @@ func (a *Adoption) plan() error {
 // asideMark is part of the name of an old metadata log, for example metadata.aside-20300101T120000.000Z.
 const asideMark = ".aside-"
 
-// previousMetadata returns the metadata from before the last adoption, or nil if it cannot be read. It serves only as a
+// PreviousMetadata returns the metadata from before the last adoption, or nil if it cannot be read. It serves only as a
 // hint about topic names and replica assignments.
-func previousMetadata(metadataDir string) *fsm.Image {
+func PreviousMetadata(metadataDir string) *fsm.Image {
 	left, err := filepath.Glob(metadataDir + asideMark + "*")
 	if err != nil || len(left) == 0 {
 		return nil
@@ -152,9 +152,9 @@ func previousMetadata(metadataDir string) *fsm.Image {
 }
 
 // planDirectory decides for each replica in a directory whether it stays or becomes a stray.
-func (a *Adoption) planDirectory(d *directory) error {
+func (a *Adoption) planDirectory(d *Dir) error {
 	theirs := a.cfg.Theirs
-	strays, err := stray.Open(d.path, a.cfg.Logger)
+	strays, err := stray.Open(d.Path, a.cfg.Logger)
 	if err != nil {
 		return err
 	}
@@ -187,7 +187,7 @@ func (a *Adoption) checkCluster() error {
 		return nil
 	}
 	return exit.Refused("check --controllers; to move this broker to that cluster, add --cluster-id "+theirs,
-		"%s belongs to cluster %s, the quorum is cluster %s", a.dirs.list[0].path, a.OldClusterID, theirs)
+		"%s belongs to cluster %s, the quorum is cluster %s", a.dirs.List[0].Path, a.OldClusterID, theirs)
 }
 
 // checkComplete fails if one of the broker's directories was not given, because its diverged replicas would stay in
@@ -198,7 +198,7 @@ func (a *Adoption) checkComplete() error {
 		return nil // the list is only a hint
 	}
 	var named []knownDirectory
-	for _, d := range a.dirs.list {
+	for _, d := range a.dirs.List {
 		named = append(named, knownDirectory{ID: d.meta.DirectoryID})
 	}
 	if left := missing(known, named); len(left) > 0 {
@@ -280,8 +280,8 @@ func (a *Adoption) Run() error {
 	if a.NotNeeded != "" {
 		return nil
 	}
-	for _, d := range a.dirs.list {
-		if err := replica.ReplayJournal(d.path, cmp.Or(a.cfg.Logger, hclog.NewNullLogger())); err != nil {
+	for _, d := range a.dirs.List {
+		if err := replica.ReplayJournal(d.Path, cmp.Or(a.cfg.Logger, hclog.NewNullLogger())); err != nil {
 			return err
 		}
 	}
@@ -305,7 +305,7 @@ func (a *Adoption) Run() error {
 			return fmt.Errorf("move the metadata log aside: %w", err)
 		}
 	}
-	for _, d := range a.dirs.list {
+	for _, d := range a.dirs.List {
 		if d.meta.ClusterID == a.cfg.Theirs.ClusterID() {
 			continue
 		}

@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import (
 	"encoding/json"
@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/internal/disk"
 )
@@ -27,17 +29,17 @@ type knownDirectory struct {
 	Path string `json:"path"`
 }
 
-// rememberDirectories warns about directories that were removed from log.dirs, and stores the current list. It writes
+// Remember warns about directories that were removed from log.dirs, and stores the current list. It writes
 // no file for a broker that has only ever had one directory.
-func (b *Broker) rememberDirectories() error {
-	path := filepath.Join(b.cfg.MetadataDir, knownFile)
+func (ds *Set) Remember(metadataDir string, logger hclog.Logger) error {
+	path := filepath.Join(metadataDir, knownFile)
 	before, err := readKnown(path)
 	if err != nil {
-		b.logger.Warn("stored list of log directories is unreadable; ignoring it", "error", err)
+		logger.Warn("stored list of log directories is unreadable; ignoring it", "error", err)
 	}
-	now := b.knownDirectories(before)
+	now := ds.knownDirectories(before)
 	if gone := missing(before, now); len(gone) > 0 {
-		b.logger.Warn("directories were removed from log.dirs; their replicas are offline", "directories", strings.Join(gone, ", "))
+		logger.Warn("directories were removed from log.dirs; their replicas are offline", "directories", strings.Join(gone, ", "))
 	}
 	if slices.Equal(before, now) || len(before) == 0 && len(now) == 1 {
 		return nil
@@ -47,7 +49,7 @@ func (b *Broker) rememberDirectories() error {
 		return fmt.Errorf("encode %s: %w", path, err)
 	}
 	if err := disk.WriteSealed(path, knownMagic, knownFormat, append(payload, '\n')); disk.IsFull(err) {
-		b.logger.Warn("no space for the list of log directories; the next start writes it", "error", err)
+		logger.Warn("no space for the list of log directories; the next start writes it", "error", err)
 	} else if err != nil {
 		return fmt.Errorf("write the list of log directories: %w", err)
 	}
@@ -55,14 +57,14 @@ func (b *Broker) rememberDirectories() error {
 }
 
 // knownDirectories returns the current list. An unreadable directory keeps the id that its path had before.
-func (b *Broker) knownDirectories(before []knownDirectory) []knownDirectory {
+func (ds *Set) knownDirectories(before []knownDirectory) []knownDirectory {
 	var now []knownDirectory
-	for _, d := range b.directories.list {
+	for _, d := range ds.List {
 		switch {
 		case d.meta != nil:
-			now = append(now, knownDirectory{ID: d.meta.directory.String(), Path: d.path})
+			now = append(now, knownDirectory{ID: d.meta.directory.String(), Path: d.Path})
 		default:
-			i := slices.IndexFunc(before, func(k knownDirectory) bool { return k.Path == d.path })
+			i := slices.IndexFunc(before, func(k knownDirectory) bool { return k.Path == d.Path })
 			if i >= 0 {
 				now = append(now, before[i])
 			}

@@ -1,6 +1,6 @@
 //go:build !linux && !darwin
 
-package brokerd
+package logdir
 
 // systemBootID returns "" on this platform, so a kill is treated like a power failure.
 func systemBootID() string { return "" }

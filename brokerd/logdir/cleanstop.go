@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import (
 	"encoding/json"
@@ -9,8 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -44,8 +46,8 @@ func consumeCleanStop(dir string) (int64, error) {
 	return epoch, nil
 }
 
-// writeCleanStop writes the marker. All other data must already be synced.
-func writeCleanStop(dir string, epoch int64) error {
+// WriteCleanStop writes the marker. All other data must already be synced.
+func WriteCleanStop(dir string, epoch int64) error {
 	payload, err := json.Marshal(cleanStop{BrokerEpoch: epoch})
 	if err != nil {
 		return fmt.Errorf("encode the clean stop marker: %w", err)
@@ -56,33 +58,41 @@ func writeCleanStop(dir string, epoch int64) error {
 	return nil
 }
 
-// checkLastStop sets previousEpoch and intactSince, with which the broker claims that its logs are complete.
+// LastStop says how the previous process ended. With it, the broker claims that its logs are complete.
+type LastStop struct {
+	// CleanEpoch is the broker epoch of that process if it stopped cleanly, else -1.
+	CleanEpoch int64
+	// IntactSince is the broker epoch since which the logs have lost no write, or UnknownEpoch.
+	IntactSince int64
+}
+
+// CheckLastStop reads the boot marks and consumes the clean-stop markers. Call it before any log is written.
 //
-// Both markers say only how the last process ended. A log that has lost records since then is reported after its
-// recovery; see replica.Manager.CutsRecorded.
-func (b *Broker) checkLastStop() (err error) {
-	b.directories.distrustCopies(b.cfg.LogFS, b.logger)
-	if b.intactSince, err = b.directories.checkBootMarks(b.cfg.BootID); err != nil {
-		return err
+// Both say only how the last process ended. A log that has lost records since then is reported after its recovery; see
+// replica.Manager.CutsRecorded.
+func (ds *Set) CheckLastStop(bootID string, logFS vfs.FS, logger hclog.Logger) (stop LastStop, err error) {
+	ds.distrustCopies(logFS, logger)
+	if stop.IntactSince, err = ds.checkBootMarks(bootID); err != nil {
+		return stop, err
 	}
-	b.previousEpoch, err = b.directories.consumeCleanStops()
+	stop.CleanEpoch, err = ds.consumeCleanStops()
 	// Without a checkpoint, a missing log looks like a new one. The stop then counts as a crash, so that logs are compared.
-	unchecked := func(d *directory) bool { return !d.fresh && !replica.HasCheckpoint(d.path) }
-	if b.previousEpoch >= 0 && b.intactSince != unknownEpoch && slices.ContainsFunc(b.directories.online(), unchecked) {
-		b.previousEpoch = -1
+	unchecked := func(d *Dir) bool { return !d.fresh && !replica.HasCheckpoint(d.Path) }
+	if stop.CleanEpoch >= 0 && stop.IntactSince != UnknownEpoch && slices.ContainsFunc(ds.Online(), unchecked) {
+		stop.CleanEpoch = -1
 	}
-	return err
+	return stop, err
 }
 
 // consumeCleanStops reads and removes the clean-stop markers, and returns their broker epoch. It returns -1 if the
 // markers differ or a directory is offline. Fresh directories are ignored. A directory goes offline if its marker
 // cannot be removed.
-func (ds *directories) consumeCleanStops() (int64, error) {
+func (ds *Set) consumeCleanStops() (int64, error) {
 	epoch, agreed := int64(-1), true
-	for i, d := range slices.DeleteFunc(ds.online(), func(d *directory) bool { return d.fresh }) {
-		e, err := consumeCleanStop(d.path)
+	for i, d := range slices.DeleteFunc(ds.Online(), func(d *Dir) bool { return d.fresh }) {
+		e, err := consumeCleanStop(d.Path)
 		if err != nil {
-			d.failed = err
+			d.Failed = err
 		}
 		agreed = agreed && (i == 0 || e == epoch)
 		epoch = e
@@ -90,28 +100,8 @@ func (ds *directories) consumeCleanStops() (int64, error) {
 	if err := ds.check(); err != nil {
 		return -1, err
 	}
-	if !agreed || len(ds.online()) < len(ds.list) {
+	if !agreed || len(ds.Online()) < len(ds.List) {
 		return -1, nil
 	}
 	return epoch, nil
-}
-
-// writeCleanStops writes the clean-stop marker to every online directory. Without a marker the next start still
-// finds the boot mark, so a full disk is not an error.
-func (b *Broker) writeCleanStops(epoch int64) error {
-	for _, d := range b.replicas.Directories() {
-		if d.Err != nil {
-			continue
-		}
-		// A log without records has only its directory, and closing it syncs nothing.
-		if err := disk.SyncDir(filepath.Join(d.Path, stray.PartitionsDir)); err != nil {
-			return fmt.Errorf("write the clean stop marker: %w", err)
-		}
-		if err := writeCleanStop(d.Path, epoch); disk.IsFull(err) {
-			b.logger.Warn("no space for the clean stop marker; a reboot will be treated as a power failure", "dir", d.Path)
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import (
 	"errors"
@@ -18,17 +18,17 @@ func TestRaisedLevelIsStoredAndKeepsTheBootMark(t *testing.T) {
 	t.Cleanup(leveltest.MakeUpNextLevel())
 	dir := t.TempDir()
 	for _, want := range []int32{0, fsm.NewestLevel} {
-		ds, err := openDirectories([]string{dir}, dir, 1)
+		ds, err := Open([]string{dir}, dir, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := ds.list[0].meta.Level; got != want {
+		if got := ds.List[0].meta.Level; got != want {
 			t.Errorf("level %d, want %d", got, want)
 		}
 		if since, err := ds.checkBootMarks("boot"); since != 0 {
 			t.Errorf("intact since broker epoch %d, want 0: %v", since, err)
 		}
-		if err := errors.Join(ds.list[0].raiseLevel(fsm.NewestLevel, "boot"), ds.unlock()); err != nil {
+		if err := errors.Join(ds.List[0].RaiseLevel(fsm.NewestLevel, "boot"), ds.Unlock()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -50,7 +50,7 @@ func mustRefuseMeta(t *testing.T, version uint32, level int32, want string) {
 	if err := disk.WriteSealed(filepath.Join(dir, metaFile), metaMagic, version, payload); err != nil {
 		t.Fatal(err)
 	}
-	_, err := openDirectories([]string{dir}, dir, 1)
+	_, err := Open([]string{dir}, dir, 1)
 	var refused *exit.Error
 	if !errors.As(err, &refused) || refused.Code != exit.CodeRefused || !strings.Contains(refused.Cause, want) {
 		t.Errorf("got %v, want a refusal with %q", err, want)

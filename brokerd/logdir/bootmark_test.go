@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ func TestStartsWithoutARegistrationKeepCompleteMarksAndClaimNothing(t *testing.T
 	dir := t.TempDir()
 	mark := filepath.Join(dir, stray.PartitionsDir, stray.PartitionName(fsm.PartitionID{Topic: fsm.UUID{9}}), "complete")
 	for i, boot := range []string{"first", "second", "second", "first"} {
-		ds, err := openDirectories([]string{dir}, dir, 1)
+		ds, err := Open([]string{dir}, dir, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,11 +25,11 @@ func TestStartsWithoutARegistrationKeepCompleteMarksAndClaimNothing(t *testing.T
 		since, err := ds.checkBootMarks(boot)
 		if i == 0 {
 			err = errors.Join(err, os.MkdirAll(filepath.Dir(mark), 0o700), os.WriteFile(mark, nil, 0o600))
-		} else if since != unknownEpoch {
+		} else if since != UnknownEpoch {
 			t.Errorf("start %d claims all writes since broker epoch %d", i, since)
 		}
 		_, missing := os.Stat(mark)
-		if err := errors.Join(err, missing, ds.unlock()); err != nil {
+		if err := errors.Join(err, missing, ds.Unlock()); err != nil {
 			t.Fatalf("start %d: %v", i, err)
 		}
 	}

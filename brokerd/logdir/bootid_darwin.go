@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import "golang.org/x/sys/unix"
 

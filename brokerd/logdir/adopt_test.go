@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import (
 	"errors"
@@ -63,6 +63,23 @@ func withTopic(t *testing.T, img *fsm.Image, number byte) *fsm.Image {
 		t.Fatal(err)
 	}
 	return next
+}
+
+func registeredImage(t *testing.T) *fsm.Image {
+	t.Helper()
+	img, err := fsm.Genesis(&metadatav1.LineageStarted{
+		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: 1,
+	})
+	if err == nil {
+		img, _, err = fsm.FoldBatches(img, []*metadatav1.Batch{{Records: []*metadatav1.Record{{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
+			BrokerId: 1, BrokerEpoch: 1, IncarnationId: fsm.UUID{3}.Bytes(), Fenced: true, Directories: [][]byte{fsm.UUID{4, 4}.Bytes()},
+			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 9092}},
+		}}}}}}, 5)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return img
 }
 
 func unfencedImage(t *testing.T) *fsm.Image {
@@ -231,8 +248,7 @@ func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &Broker{cfg: Config{MetadataDir: filepath.Join(first, MetadataName)}, directories: ds, logger: hclog.NewNullLogger()}
-	if err := errors.Join(b.rememberDirectories(), ds.unlock()); err != nil {
+	if err := errors.Join(ds.Remember(filepath.Join(first, MetadataName), hclog.NewNullLogger()), ds.Unlock()); err != nil {
 		t.Fatal(err)
 	}
 	_, err = PlanAdoption(AdoptConfig{Dirs: []string{first}, Theirs: theirs, ClusterID: theirs.ClusterID()})

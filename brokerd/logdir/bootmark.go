@@ -1,4 +1,4 @@
-package brokerd
+package logdir
 
 import (
 	"encoding/json"
@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -27,8 +27,8 @@ const (
 	bootFormat = 1
 )
 
-// unknownEpoch means that the broker cannot prove that its logs are intact.
-const unknownEpoch int64 = -1
+// UnknownEpoch means that the broker cannot prove that its logs are intact.
+const UnknownEpoch int64 = -1
 
 // bootMark is the content of the file.
 type bootMark struct {
@@ -42,36 +42,36 @@ type bootMark struct {
 	MetaChangedNs int64 `json:"meta_changed_ns"`
 }
 
-// checkBootMarks returns a broker epoch such that all directories have kept every write since then, or unknownEpoch.
+// checkBootMarks returns a broker epoch such that all directories have kept every write since then, or UnknownEpoch.
 // Call it before the clean-stop markers are removed and before any log is written.
 //
 // It replaces marks of other boots. If the disk later moved back to its previous machine, such a mark would wrongly look
 // valid. With an empty bootID it removes all marks.
-func (ds *directories) checkBootMarks(bootID string) (int64, error) {
+func (ds *Set) checkBootMarks(bootID string) (int64, error) {
 	since := int64(0)
-	for _, d := range ds.online() {
+	for _, d := range ds.Online() {
 		if err := d.checkBootMark(bootID); err != nil {
-			d.failed = err
+			d.Failed = err
 			continue
 		}
-		if d.intactSince == unknownEpoch || since == unknownEpoch {
-			since = unknownEpoch
+		if d.intactSince == UnknownEpoch || since == UnknownEpoch {
+			since = UnknownEpoch
 			continue
 		}
 		since = max(since, d.intactSince)
 	}
 	if err := ds.check(); err != nil {
-		return unknownEpoch, err
+		return UnknownEpoch, err
 	}
-	if len(ds.online()) < len(ds.list) {
-		return unknownEpoch, nil
+	if len(ds.Online()) < len(ds.List) {
+		return UnknownEpoch, nil
 	}
 	return since, nil
 }
 
-func (d *directory) checkBootMark(bootID string) error {
-	d.intactSince = unknownEpoch
-	path := filepath.Join(d.path, bootFile)
+func (d *Dir) checkBootMark(bootID string) error {
+	d.intactSince = UnknownEpoch
+	path := filepath.Join(d.Path, bootFile)
 	if bootID != "" {
 		changed, err := changedNs(d.meta.path)
 		if err != nil {
@@ -81,7 +81,7 @@ func (d *directory) checkBootMark(bootID string) error {
 			d.intactSince, d.markedNs = m.BrokerEpoch, changed
 			return nil
 		}
-		since := readCleanStop(d.path)
+		since := readCleanStop(d.Path)
 		if d.fresh {
 			since = 0
 		}
@@ -100,41 +100,41 @@ func (d *directory) checkBootMark(bootID string) error {
 	} else if err != nil {
 		return fmt.Errorf("remove the stale boot mark: %w", err)
 	}
-	return disk.SyncDir(d.path)
+	return disk.SyncDir(d.Path)
 }
 
 // distrustCopies removes the complete marks of the logs in each directory that may be a stale copy, or that had failed. It
 // runs before checkBootMarks, which removes the evidence.
-func (ds *directories) distrustCopies(logFS partlog.FS, logger hclog.Logger) {
-	for _, d := range ds.online() {
-		m, marked := readBootMark(filepath.Join(d.path, bootFile))
+func (ds *Set) distrustCopies(logFS vfs.FS, logger hclog.Logger) {
+	for _, d := range ds.Online() {
+		m, marked := readBootMark(filepath.Join(d.Path, bootFile))
 		changed, err := changedNs(d.meta.path)
 		if marked && err == nil && m.MetaChangedNs == changed {
 			continue
 		}
 		var removed int
-		if removed, d.failed = replica.RemoveCompleteMarks(logFS, d.path); removed > 0 {
-			logger.Warn("log directory was copied or had failed; its logs do not count as complete until they are in sync", "dir", d.path, "logs", removed)
+		if removed, d.Failed = replica.RemoveCompleteMarks(logFS, d.Path); removed > 0 {
+			logger.Warn("log directory was copied or had failed; its logs do not count as complete until they are in sync", "dir", d.Path, "logs", removed)
 		}
-		if errors.Is(d.failed, fs.ErrPermission) {
-			d.failed = exit.Refused(disk.MakeWritableHint(), "cannot check the logs of a directory that was copied or had failed: %w", d.failed)
+		if errors.Is(d.Failed, fs.ErrPermission) {
+			d.Failed = exit.Refused(disk.MakeWritableHint(), "cannot check the logs of a directory that was copied or had failed: %w", d.Failed)
 		}
 	}
 }
 
-// markBoots writes the missing or outdated boot marks after a registration.
-func (ds *directories) markBoots(bootID string, brokerEpoch int64) error {
+// MarkBoots writes the missing or outdated boot marks after a registration.
+func (ds *Set) MarkBoots(bootID string, brokerEpoch int64) error {
 	if bootID == "" {
 		return nil
 	}
 	var err error
-	for _, d := range ds.online() {
+	for _, d := range ds.Online() {
 		changed, statErr := changedNs(d.meta.path)
-		if statErr == nil && d.intactSince != unknownEpoch && d.markedNs == changed {
+		if statErr == nil && d.intactSince != UnknownEpoch && d.markedNs == changed {
 			continue
 		}
 		since := d.intactSince
-		if since == unknownEpoch {
+		if since == UnknownEpoch {
 			since = brokerEpoch
 		}
 		err = errors.Join(err, d.markBoot(bootID, since))
@@ -142,7 +142,7 @@ func (ds *directories) markBoots(bootID string, brokerEpoch int64) error {
 	return err
 }
 
-func (d *directory) markBoot(bootID string, brokerEpoch int64) error {
+func (d *Dir) markBoot(bootID string, brokerEpoch int64) error {
 	changed, err := changedNs(d.meta.path)
 	if err != nil {
 		return err
@@ -154,20 +154,20 @@ func (d *directory) markBoot(bootID string, brokerEpoch int64) error {
 	return nil
 }
 
-func (d *directory) writeBootMark(m bootMark) error {
+func (d *Dir) writeBootMark(m bootMark) error {
 	payload, err := json.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode the boot mark: %w", err)
 	}
-	if err := disk.WriteSealed(filepath.Join(d.path, bootFile), bootMagic, bootFormat, payload); err != nil {
+	if err := disk.WriteSealed(filepath.Join(d.Path, bootFile), bootMagic, bootFormat, payload); err != nil {
 		return fmt.Errorf("write the boot mark: %w", err)
 	}
 	return nil
 }
 
-// unmarkBoot removes the mark of a failed directory, because the kernel may have dropped pages that it could not write.
-func unmarkBoot(f replica.DirectoryFailure) error {
-	if err := os.Remove(filepath.Join(f.Path, bootFile)); !errors.Is(err, fs.ErrNotExist) {
+// UnmarkBoot removes the mark of a failed directory, because the kernel may have dropped pages that it could not write.
+func UnmarkBoot(dir string) error {
+	if err := os.Remove(filepath.Join(dir, bootFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
