@@ -9,7 +9,7 @@ import (
 // AwaitReplicated waits until each append is replicated to the ISR or has failed (I13). It returns one error for each
 // append, nil for success. When ctx ends, the remaining appends get ErrRequestTimedOut.
 func (m *Manager) AwaitReplicated(ctx context.Context, appends []Appended) []error {
-	return await(ctx, m, appends)
+	return await(ctx, m.partitions, appends)
 }
 
 // delayedOp is a change to a partition that completes when the followers have applied it. Kafka keeps such operations
@@ -27,8 +27,9 @@ type delayedOp interface {
 //
 // The first check needs no waiter, and often suffices with a single replica. A timeout undoes nothing: the records stay
 // in the log and may still be committed.
-func await[T delayedOp](ctx context.Context, m *Manager, ops []T) []error {
-	a := pendingOps[T]{m: m, ops: ops, errs: make([]error, len(ops)), done: make([]bool, len(ops))}
+func await[T delayedOp](ctx context.Context, partitions *partitionSet, ops []T) []error {
+	a := pendingOps[T]{partitions: partitions, ops: ops, errs: make([]error, len(ops))}
+	a.done = make([]bool, len(ops))
 	if a.check() {
 		return a.errs
 	}
@@ -50,10 +51,10 @@ func await[T delayedOp](ctx context.Context, m *Manager, ops []T) []error {
 
 // pendingOps is the state of one call of await.
 type pendingOps[T delayedOp] struct {
-	m    *Manager
-	ops  []T
-	errs []error
-	done []bool
+	partitions *partitionSet
+	ops        []T
+	errs       []error
+	done       []bool
 }
 
 // check polls the unfinished operations and reports whether all are done.
@@ -63,7 +64,7 @@ func (a *pendingOps[T]) check() bool {
 		if a.done[i] {
 			continue
 		}
-		p, err := a.m.partition(x.partition())
+		p, err := a.partitions.get(x.partition())
 		if err != nil {
 			a.done[i], a.errs[i] = true, ErrNotLeaderOrFollower
 			continue
@@ -77,7 +78,7 @@ func (a *pendingOps[T]) check() bool {
 // addWaiter registers w with the partitions of the unfinished operations. It returns false if a wait list is full.
 func (a *pendingOps[T]) addWaiter(w *waiter) bool {
 	for i, x := range a.ops {
-		if p, err := a.m.partition(x.partition()); err == nil && !a.done[i] && !p.addWaiter(w, x.event()) {
+		if p, err := a.partitions.get(x.partition()); err == nil && !a.done[i] && !p.addWaiter(w, x.event()) {
 			return false
 		}
 	}
@@ -86,7 +87,7 @@ func (a *pendingOps[T]) addWaiter(w *waiter) bool {
 
 func (a *pendingOps[T]) removeWaiter(w *waiter) {
 	for _, x := range a.ops {
-		if p, err := a.m.partition(x.partition()); err == nil {
+		if p, err := a.partitions.get(x.partition()); err == nil {
 			p.removeWaiter(w)
 		}
 	}

@@ -22,7 +22,7 @@ import (
 // Append waits neither for the disk nor for followers. Pass the result to AwaitFlushed for acks=1, and to
 // AwaitReplicated for acks=all.
 func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (Appended, error) {
-	p, err := m.requested(id)
+	p, err := m.contacts.requested(id)
 	if err != nil {
 		return Appended{}, err
 	}
@@ -31,7 +31,7 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 	if errors.Is(err, ErrNotLeaderOrFollower) && time.Now().Before(o.AwaitRoleUntil) {
 		ctx, cancel := context.WithDeadline(context.Background(), o.AwaitRoleUntil)
 		defer cancel()
-		await(ctx, m, []roleWait{{id}})
+		await(ctx, m.partitions, []roleWait{{id}})
 		a, err = p.append(records, o)
 	}
 	m.counters.appended(size, err)

@@ -18,15 +18,16 @@ import (
 // All calls must come from one goroutine, and only with metadata that the quorum has confirmed since this process
 // started (I22). The first delta of each lineage contains the whole image.
 //
-// The image is published twice. m.image comes first, because new roles need the current brokers. m.applied comes last,
-// so a reader of it can rely on all roles and configs being in place. Inventories and isrProposal.aheadOf need that.
+// The image is published twice. images.latest comes first, because new roles need the current brokers. images.applied
+// comes last, so a reader of it can rely on all roles and configs being in place. Inventories and isrProposal.aheadOf
+// need that.
 func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
-	past := m.image.Swap(img)
+	past := m.images.latest.Swap(img)
 	local := d.Local(m.cfg.NodeID)
 	begins := past == nil || past.Lineage().ID != img.Lineage().ID
 	m.firstDelta = begins
 	if begins || len(d.Configs) > 0 {
-		m.readThrottles(img)
+		m.throttles.configure(img)
 	}
 	if begins {
 		starting := past == nil
@@ -57,7 +58,7 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	m.fetchers.notify()
 	m.applyConfigs(d, img)
 	m.applyBrokers(d)
-	m.applied.Store(img)
+	m.images.applied.Store(img)
 	if begins {
 		m.purgeSoon() // the disk may be full
 	}
@@ -78,7 +79,7 @@ func newEpochs(list []fsm.LocalPartition) int {
 
 // registration combines a partition's metadata with its topic's configs.
 func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registration {
-	return registration{Partition: *c.New, settings: m.settingsOf(img, c.Name), self: m.cfg.NodeID}
+	return registration{Partition: *c.New, settings: m.images.settingsOf(img, c.Name), self: m.cfg.NodeID}
 }
 
 // partitionLinesMax is the number of partitions of one delta or request that get a log line each. Thousands of lines would
@@ -101,7 +102,7 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) 
 	p, err := m.getOrOpen(c)
 	if err != nil {
 		m.recordOpenFailure(c, err)
-		m.logError("cannot open leader replica", err)
+		m.logger.Error("cannot open leader replica", "error", err)
 		return
 	}
 	m.checkAssignment(p, m.assigned(c))
@@ -127,7 +128,7 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	p, err := m.openFollower(c, img)
 	if err != nil {
 		m.recordOpenFailure(c, err)
-		m.logError("cannot open follower replica", err)
+		m.logger.Error("cannot open follower replica", "error", err)
 		return
 	}
 	m.checkAssignment(p, m.assigned(c))
@@ -155,7 +156,15 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 // logRoleError logs a failed role change, unless the replica's directory is already known to be offline.
 func (m *Manager) logRoleError(p *Partition, what string, err error) {
 	if !p.offline() {
-		m.logError(what, err)
+		m.logger.Error(what, "error", err)
+	}
+}
+
+// applyConfigs reloads changed topic configs. It does not run retention, because tools change configs in several steps. For
+// example, one call removes retention.ms=-1, and the next sets a year.
+func (m *Manager) applyConfigs(d *fsm.Delta, img *fsm.Image) {
+	for _, p := range m.partitions.reconfigured(d, img, m.cfg.NodeID) {
+		p.configure(m.images.settingsOf(img, p.topic))
 	}
 }
 
@@ -175,30 +184,24 @@ func (m *Manager) applyBrokers(d *fsm.Delta) {
 			}
 		}
 	}
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		p.recheckHighWatermark()
 	}
 }
 
-// getOrOpen returns a partition and opens its log if necessary. It stores a failure, so that requests can return it.
+// getOrOpen returns a partition and opens its log if necessary.
 func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
-	m.mu.RLock()
-	p, ok := m.partitions[id]
-	m.mu.RUnlock()
-	if ok {
+	if p, err := m.partitions.get(id); err == nil {
 		return p, nil
 	}
 	p, err := m.openPartition(m.placementOf(c), c.Name)
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	if err != nil {
 		err = fmt.Errorf("open %s-%d: %w", c.Name, c.Partition, err)
-		m.unopened[id] = err
+		m.partitions.addUnopened(id, err)
 		return nil, err
 	}
-	delete(m.unopened, id)
-	m.partitions[id], m.listed = p, append(m.listed, p)
+	m.partitions.add(p)
 	return p, nil
 }
 
@@ -239,7 +242,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	}
 	dir := d.strays.PartitionDir(id)
 	opts := m.recoveryOptions(d, id, topic)
-	s := m.settingsOf(m.image.Load(), topic)
+	s := m.images.settingsOf(m.images.latest.Load(), topic)
 	opts.SegmentBytes, opts.SegmentAge = d.segmentBytes(s.SegmentBytes), segmentAge(s)
 	log, err := partlog.Open(dir, opts)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 // of the next record that a consumer would get; see [partlog.Log.NextTimestamp]. If there is no such record, the timestamp
 // is math.MaxInt64. It is -1 if the record has none or cannot be read, so one damaged batch does not hide all lag.
 func (m *Manager) Backlog(id fsm.PartitionID, leaderEpoch int32, offsets []int64) (high int64, timestamps []int64, err error) {
-	p, err := m.requested(id)
+	p, err := m.contacts.requested(id)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -57,8 +57,8 @@ type Led struct {
 // Leading returns the current values. It briefly locks every partition.
 func (m *Manager) Leading() Leading {
 	all := Leading{FollowerLag: map[int32]int64{}}
-	if img := m.image.Load(); img != nil {
-		for _, p := range m.openPartitions() {
+	if img := m.images.latest.Load(); img != nil {
+		for _, p := range m.partitions.all() {
 			p.addLeading(&all, img)
 		}
 	}

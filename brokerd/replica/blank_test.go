@@ -17,7 +17,7 @@ func TestALogWithoutFilesWaitsForSpaceAndDescriptors(t *testing.T) {
 	for errno, want := range map[syscall.Errno]error{syscall.ENOSPC: ErrNoSpace, syscall.EMFILE: ErrUnreadable} {
 		s := newTestManager(t)
 		id := s.create(1)
-		p, err := s.partition(id)
+		p, err := s.partitions.get(id)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -31,10 +31,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
 // offline. Without space or a file descriptor, the old file stays. It also stays until the first Apply has opened all logs.
 func (m *Manager) checkpoint() error {
-	if m.applied.Load() == nil {
+	if m.images.applied.Load() == nil {
 		return nil
 	}
-	held := m.openPartitions()
+	held := m.partitions.all()
 	var failed error
 	for _, d := range m.online() {
 		if err := d.checkpoint(held); disk.IsFull(err) {
@@ -89,7 +89,7 @@ func appendHighWatermarks(b []byte, highs iter.Seq2[fsm.PartitionID, int64]) []b
 // forgetCheckpointed keeps the high watermarks of the start only for the logs that are not open yet.
 func (m *Manager) forgetCheckpointed() {
 	kept := map[fsm.PartitionID]int64{}
-	for _, id := range m.unopenedIDs() {
+	for _, id := range m.partitions.unopenedIDs() {
 		kept[id] = m.checkpointed[id]
 	}
 	m.checkpointed = kept

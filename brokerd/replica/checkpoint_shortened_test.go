@@ -21,7 +21,7 @@ func TestAWipedLogIsShortenedAndANewOneIsNot(t *testing.T) {
 	}
 	for range 2 { // the second start no longer has the old high watermark
 		s.start()
-		for _, p := range s.openPartitions() {
+		for _, p := range s.partitions.all() {
 			if cut := p.id == wiped; p.log.Cut() != cut || (p.leader == nil) != cut {
 				t.Errorf("%s: cut %t, leader %v", p.name(), p.log.Cut(), p.leader)
 			}

@@ -52,7 +52,7 @@ func (m *Manager) cleanLogs(ctx context.Context) {
 
 // cleanInterval returns log.cleaner.backoff.ms, which can change while the broker runs.
 func (m *Manager) cleanInterval() time.Duration {
-	img := m.applied.Load()
+	img := m.images.applied.Load()
 	if img == nil {
 		return m.cfg.CleanInterval
 	}
@@ -64,7 +64,7 @@ func (m *Manager) cleanInterval() time.Duration {
 
 // cleanRate returns log.cleaner.io.max.bytes.per.second, which can change while the broker runs.
 func (m *Manager) cleanRate() int64 {
-	if img := m.applied.Load(); img != nil {
+	if img := m.images.applied.Load(); img != nil {
 		if v, ok := topicconfig.Dynamic(img, m.cfg.NodeID, topicconfig.CleanerBytesPerSecond); ok {
 			return v.Number()
 		}
@@ -78,7 +78,7 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 	compacted, skipped := m.compactedPartitions(), map[*Partition]bool{}
 	limiter := rate.NewLimiter(rate.Limit(m.cleanRate()), cleanBurstBytes)
 	pace := limitRate(ctx, limiter)
-	for listed := time.Now(); ctx.Err() == nil && m.mayDelete(); {
+	for listed := time.Now(); ctx.Err() == nil && m.images.mayDelete(); {
 		if time.Since(listed) >= DefaultCleanInterval { // a busy cleaner must also find new partitions
 			compacted, listed = m.compactedPartitions(), time.Now()
 		}
@@ -99,7 +99,7 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 		skipped[p] = err != nil || done.UpTo <= before
 		if err != nil {
 			if ctx.Err() == nil {
-				m.logIfError("log compaction failed", p.cleanFailed(err))
+				logIfError(m.logger, "log compaction failed", p.cleanFailed(err))
 			}
 			continue
 		}
@@ -112,7 +112,7 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 
 // compactedPartitions returns the partitions whose cleanup.policy includes compact.
 func (m *Manager) compactedPartitions() (list []*Partition) {
-	for p := range sleep.Spread(m.openPartitions()) {
+	for p := range sleep.Spread(m.partitions.all()) {
 		p.mu.Lock()
 		if p.settings.Compact {
 			list = append(list, p)
@@ -127,7 +127,7 @@ func (m *Manager) compactedPartitions() (list []*Partition) {
 func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
 	var best *Partition
 	var bestPolicy partlog.CleanPolicy
-	img, now, most := m.applied.Load(), time.Now(), 0.0
+	img, now, most := m.images.applied.Load(), time.Now(), 0.0
 	for _, p := range compacted {
 		s, policy, ok := p.cleanPolicy(img)
 		if !ok || skipped[p] {
@@ -136,7 +136,7 @@ func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) 
 		d, err := p.dirtiness(s, policy)
 		if err != nil {
 			skipped[p] = true
-			m.logIfError("log compaction failed", p.cleanFailed(err))
+			logIfError(m.logger, "log compaction failed", p.cleanFailed(err))
 			continue
 		}
 		late := s.CompactionLagMax >= 0 && d.OldestMs >= 0 && now.Sub(time.UnixMilli(d.OldestMs)) > s.CompactionLagMax

@@ -28,7 +28,7 @@ func (s *testManager) compacted(topic byte) *Partition {
 			ResourceType: fsm.TopicResource("").Type, ResourceName: string([]byte{'a' + topic}), Key: key, Value: proto.String(value),
 		}}})
 	}
-	p, err := s.partition(id)
+	p, err := s.partitions.get(id)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func (s *testManager) versions(id fsm.PartitionID, n int) {
 func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
 	s := newTestManager(t)
 	p, plain := s.compacted(1), s.create(2)
-	other, err := s.partition(plain)
+	other, err := s.partitions.get(plain)
 	if err != nil {
 		t.Fatal(err)
 	}

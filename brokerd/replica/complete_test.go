@@ -55,7 +55,7 @@ func TestALogBelowItsHighWatermarkLosesTheCompleteMark(t *testing.T) {
 	s := newTestManager(t)
 	intact, emptied := s.create(1), s.create(2)
 	errs := s.AwaitFlushed(t.Context(), []Appended{s.startAppend(intact), s.startAppend(emptied)})
-	for _, p := range s.openPartitions() {
+	for _, p := range s.partitions.all() {
 		p.mu.Lock()
 		p.settings.Durable = true
 		p.mu.Unlock()
@@ -71,7 +71,7 @@ func TestALogBelowItsHighWatermarkLosesTheCompleteMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	m.image.Store(s.img)
+	m.images.latest.Store(s.img)
 	for id, want := range map[fsm.PartitionID]bool{intact: true, emptied: false} {
 		p, err := m.openIn(m.dirs[0], id, "t")
 		if err != nil {

@@ -20,7 +20,7 @@ const sweepsPerLagMax = 10
 
 // OpenConsumerSession starts a session. The caller limits its size, and must close it.
 func (m *Manager) OpenConsumerSession() *ConsumerSession {
-	s := &ConsumerSession{session: m.newSession()}
+	s := &ConsumerSession{session: m.fetchServer.newSession()}
 	s.consumer = true
 	return s
 }
@@ -50,7 +50,7 @@ func (s *ConsumerSession) maybeSweep(now time.Time) {
 	if now.Before(s.nextSweep) {
 		return
 	}
-	s.nextSweep = now.Add(s.m.cfg.LagMax / sweepsPerLagMax)
+	s.nextSweep = now.Add(s.server.lagMax / sweepsPerLagMax)
 	for _, e := range s.entries {
 		s.activate(e)
 	}

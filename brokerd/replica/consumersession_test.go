@@ -35,7 +35,7 @@ func runConsumerTest(t *testing.T, test func(t *testing.T, s *consumerTest)) {
 		s.want("the first response", 0, 1, 2)
 		test(t, s)
 		s.session.Close()
-		for _, p := range s.openPartitions() {
+		for _, p := range s.partitions.all() {
 			if len(p.waiters.consumers) != 0 {
 				t.Errorf("a closed session still watches %s", p.name())
 			}

@@ -112,7 +112,7 @@ func (*unsavedTailError) Unwrap() error { return ErrNoSpace }
 
 // checkUnsavedTail repeats a replica's unsavedTailError while it applies, because each recovery would read the log again.
 func (m *Manager) checkUnsavedTail(d *directory, id fsm.PartitionID) error {
-	_, err := m.partition(id)
+	_, err := m.partitions.get(id)
 	if e, ok := errors.AsType[*unsavedTailError](err); ok && (time.Now().Before(e.notBefore) || d.checkFits(e.tail.Bytes) != nil) {
 		return e
 	}
@@ -121,7 +121,7 @@ func (m *Manager) checkUnsavedTail(d *directory, id fsm.PartitionID) error {
 
 // recoveryOptions returns the options for opening an assigned log.
 func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string) partlog.Options {
-	opts, img := m.logOptions(d, id), m.image.Load()
+	opts, img := m.logOptions(d, id), m.images.latest.Load()
 	part, ok := img.Partition(id)
 	if ok && m.continuesPast && img.Confirmed() && !part.AwaitingInventory {
 		opts.EpochLimit = part.LeaderEpoch + 1
@@ -147,7 +147,7 @@ func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string
 
 // markLoss sets the marks of a log that was just opened.
 func (m *Manager) markLoss(id fsm.PartitionID, log *partlog.Log) error {
-	part, _ := m.image.Load().Partition(id)
+	part, _ := m.images.latest.Load().Partition(id)
 	short := m.checkpointed[id] > log.EndOffset() // committed records are missing
 	// The torn write of an only replica has no other log to rank below.
 	torn := log.Recovered().CutAt != partlog.NoOffset && log.Recovered().LostTo == partlog.NoOffset
@@ -182,5 +182,5 @@ func (m *Manager) checkCut(p *Partition, part *fsm.Partition) {
 // CutsRecorded reports whether the controller has recorded all logs that recovery has cut. Until then the broker must stay
 // fenced, or such a log could be elected (I24).
 func (m *Manager) CutsRecorded() bool {
-	return !slices.ContainsFunc(m.openPartitions(), func(p *Partition) bool { return p.cutPending() && !p.offline() })
+	return !slices.ContainsFunc(m.partitions.all(), func(p *Partition) bool { return p.cutPending() && !p.offline() })
 }

@@ -47,7 +47,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, deletions []RecordDeletion)
 		}
 		started, places = append(started, moved), append(places, i)
 	}
-	for i, err := range await(ctx, m, started) {
+	for i, err := range await(ctx, m.partitions, started) {
 		results[places[i]] = m.deleted(started[i], err)
 	}
 	return results
@@ -55,10 +55,10 @@ func (m *Manager) DeleteRecords(ctx context.Context, deletions []RecordDeletion)
 
 // moveStart advances the local log start offset of one partition.
 func (m *Manager) moveStart(d RecordDeletion) (startMoved, error) {
-	if img := m.image.Load(); img == nil || !img.Confirmed() || !m.cfg.Trusted() {
+	if img := m.images.latest.Load(); img == nil || !img.Confirmed() || !m.cfg.Trusted() {
 		return startMoved{}, ErrUnconfirmed
 	}
-	p, err := m.requested(d.ID)
+	p, err := m.contacts.requested(d.ID)
 	if err != nil {
 		return startMoved{}, err
 	}
@@ -70,7 +70,7 @@ func (m *Manager) deleted(moved startMoved, err error) RecordsDeleted {
 	if err != nil {
 		return RecordsDeleted{LowWatermark: -1, Err: err}
 	}
-	p, err := m.partition(moved.id)
+	p, err := m.partitions.get(moved.id)
 	if err != nil {
 		return RecordsDeleted{LowWatermark: -1, Err: ErrNotLeaderOrFollower}
 	}

@@ -60,7 +60,7 @@ func TestDeletedRecordsAreGoneOnEveryLiveReplica(t *testing.T) {
 		t.Fatalf("deleted: %+v", got)
 	}
 	s.restart()
-	if p, err := s.partition(id); err != nil || p.log.StartOffset() != 3 {
+	if p, err := s.partitions.get(id); err != nil || p.log.StartOffset() != 3 {
 		t.Fatalf("after a restart the log begins at %d, %v", p.log.StartOffset(), err)
 	}
 }
@@ -98,7 +98,7 @@ func TestInvalidDeletionsAreRejected(t *testing.T) {
 		if !errors.Is(got.Err, want) || got.LowWatermark != -1 {
 			t.Errorf("%s: %+v, want %v", what, got, want)
 		}
-		if p, err := s.partition(id); err == nil && p.log.StartOffset() != 0 {
+		if p, err := s.partitions.get(id); err == nil && p.log.StartOffset() != 0 {
 			t.Errorf("%s: the log begins at %d", what, p.log.StartOffset())
 		}
 	}

@@ -242,13 +242,3 @@ func unreadable(err error) bool {
 func expectsData(p *fsm.Partition, broker int32) bool {
 	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
 }
-
-// directoryState reports whether a broker's log directory is online, and writable, in the current metadata.
-func (m *Manager) directoryState(broker int32, directory fsm.UUID) (online, writable bool) {
-	return directoryState(m.image.Load(), broker, directory)
-}
-
-func directoryState(img *fsm.Image, broker int32, directory fsm.UUID) (online, writable bool) {
-	b, ok := img.Broker(broker)
-	return ok && b.Online(directory), ok && !b.Unwritable(directory)
-}

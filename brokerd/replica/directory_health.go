@@ -64,7 +64,7 @@ func (m *Manager) WriteState(index int) (full bool, waiting time.Duration) {
 
 func (m *Manager) largestTopics(d *directory) []TopicSize {
 	sizes := map[string]int64{}
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		if size := p.log.SizeBytes(); p.dir == d && size > 0 {
 			sizes[p.topic] += size
 		}

@@ -365,7 +365,7 @@ func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
 	s.disk.breakBelow("")
 	s.openRetries.tried = time.Time{} // the interval is over
 	s.Reopen()
-	if _, err := s.partition(starved); err != nil {
+	if _, err := s.partitions.get(starved); err != nil {
 		t.Fatalf("after file descriptors became available: %v", err)
 	}
 	s.lead(starved)
@@ -388,7 +388,7 @@ func TestTooManyOpenFilesFailsOnlyTheRead(t *testing.T) {
 	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
-	p, err := s.partition(id)
+	p, err := s.partitions.get(id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -405,7 +405,7 @@ func TestTooManyOpenFilesFailsOnlyTheRead(t *testing.T) {
 
 func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
 	s := newTestManager(t)
-	s.cfg.BrokerEpoch = func() int64 { return noEpoch } // the fetcher builds no round
+	s.fetchers.cfg.brokerEpoch = func() int64 { return noEpoch } // the fetcher builds no round
 	s.disk.err = syscall.EMFILE
 	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir))
 	s.change(s.replicated(1), &metadatav1.PartitionChange{Leader: new(int32(2))})

@@ -44,7 +44,7 @@ func (s *testManager) wantNoSpace(id fsm.PartitionID, urgent, want bool) {
 
 func (s *testManager) open(id fsm.PartitionID) *Partition {
 	s.t.Helper()
-	p, err := s.partition(id)
+	p, err := s.partitions.get(id)
 	if err != nil {
 		s.t.Fatal(err)
 	}

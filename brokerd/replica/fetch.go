@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -27,23 +28,41 @@ func (heapBuffers) Get(_, most int) []byte             { return make([]byte, mos
 func (heapBuffers) Reserve(context.Context, int) error { return nil }
 func (heapBuffers) Release()                           {}
 
+// fetchServer serves the fetches of followers and consumers, on the goroutines of their requests.
+type fetchServer struct {
+	lagMax, fetchWaitMax time.Duration
+	images               *images
+	partitions           *partitionSet
+	contacts             *contacts
+	throttles            *throttles
+	proposer             *proposer
+
+	// mu guards sessions, which lists the open sessions of each follower. It is acquired before contacts.mu.
+	mu       sync.RWMutex
+	sessions map[int32][]*FetchSession
+}
+
 // Fetch reads partitions, and waits up to MaxWait for MinBytes. It returns early if a partition has an error or a
 // redirect, if the follower's log diverges or starts below the leader's, or if memory is too short for more records.
 //
 // A follower's fetch also reports its log end offset. It may advance the high watermark and add the follower to the ISR.
 // If it has no partitions, it ends the long polls of that follower's sessions.
 func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
+	return m.fetchServer.fetch(ctx, req)
+}
+
+func (fs *fetchServer) fetch(ctx context.Context, req FetchRequest) []FetchResult {
 	if req.ReplicaID != ConsumerReplicaID && len(req.Partitions) == 0 {
-		m.endPolls(req.ReplicaID)
+		fs.endPolls(req.ReplicaID)
 		return nil
 	}
 	if req.Buffers == nil {
 		req.Buffers = heapBuffers{}
 	}
-	if req.ReplicaID != ConsumerReplicaID && m.knowsBrokerEpoch(req) {
-		m.contacts.heard(req.ReplicaID, time.Now())
+	if req.ReplicaID != ConsumerReplicaID && fs.images.knowsBrokerEpoch(req) {
+		fs.contacts.heard(req.ReplicaID, time.Now())
 	}
-	pass := m.readAll(req, true)
+	pass := fs.readAll(req, true)
 	if pass.complete && pass.needed == 0 || len(req.Partitions) == 0 {
 		return pass.results
 	}
@@ -51,12 +70,12 @@ func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
 		defer req.Waited(time.Now())
 	}
 	w := newWaiter()
-	defer m.removeWaiter(w, req)
-	if req.MaxWait > 0 && !m.addWaiter(w, req) {
+	defer fs.removeWaiter(w, req)
+	if req.MaxWait > 0 && !fs.addWaiter(w, req) {
 		req.MaxWait = 0
 	}
 	w.signal() // records may have arrived before the waiter was registered
-	return pass.repeat(ctx, req, w, func() readPass { return m.readAll(req, false) })
+	return pass.repeat(ctx, req, w, func() readPass { return fs.readAll(req, false) })
 }
 
 // readPass is the result of reading every partition of a fetch once.
@@ -120,12 +139,12 @@ func (w *waiter) await(ctx context.Context, delay time.Duration, idle *time.Dura
 }
 
 // readAll reads every partition once. first is true for the first pass of a request.
-func (m *Manager) readAll(req FetchRequest, first bool) readPass {
-	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first && m.knowsBrokerEpoch(req)}
+func (fs *fetchServer) readAll(req FetchRequest, first bool) readPass {
+	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first && fs.images.knowsBrokerEpoch(req)}
 	if !caller.isFollower() {
 		caller.committed, caller.anyReplica, caller.near = req.ReadCommitted, req.AnyReplica, req.Near
 		caller.keepRegion = req.KeepRegion
-		caller.silenceMax = silenceMax(m.cfg.LagMax, m.cfg.FetchWaitMax)
+		caller.silenceMax = silenceMax(fs.lagMax, fs.fetchWaitMax)
 	}
 	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
 	total, refused, short := 0, 0, false
@@ -137,7 +156,7 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 		return buf
 	}}
 	for _, f := range req.Partitions {
-		res := m.readOne(f, caller, limit)
+		res := fs.readOne(f, caller, limit)
 		total += res.Size()
 		limit.bytes, limit.atLeastOne = req.MaxBytes-total, total == 0
 		// The size of the list is known only after the read. If it does not fit, it is the last one of the response.
@@ -164,8 +183,8 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 // knowsBrokerEpoch reports whether the metadata has reached the broker epoch of a follower's fetch. Until then, the
 // position is not recorded. The leader rejects epochs below the highest one it has recorded, so a single forged epoch
 // would lock the real follower out until the next election.
-func (m *Manager) knowsBrokerEpoch(req FetchRequest) bool {
-	img := m.image.Load()
+func (i *images) knowsBrokerEpoch(req FetchRequest) bool {
+	img := i.latest.Load()
 	if img == nil {
 		return false
 	}
@@ -174,8 +193,8 @@ func (m *Manager) knowsBrokerEpoch(req FetchRequest) bool {
 }
 
 // readOne reads one partition. A throttled or paused follower gets no records, but its position is still recorded.
-func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) FetchResult {
-	p, err := m.requested(f.ID)
+func (fs *fetchServer) readOne(f FetchPartition, caller reader, limit readLimit) FetchResult {
+	p, err := fs.contacts.requested(f.ID)
 	if err != nil {
 		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
 	}
@@ -185,34 +204,34 @@ func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) Fetc
 	case caller.isFollower() && f.MaxBytes == fetchBytesPaused:
 		res, proposal = p.read(f, caller, readLimit{})
 	case caller.isFollower() && p.outsideISR(caller.replicaID):
-		res, proposal = m.readLimited(p, f, caller, limit)
+		res, proposal = fs.throttles.readLimited(p, f, caller, limit)
 	default:
 		res, proposal = p.read(f, caller, limit)
 	}
 	if proposal != nil {
-		m.proposer.propose(p, *proposal)
+		fs.proposer.propose(p, *proposal)
 	}
 	return res
 }
 
 // addWaiter registers w with every partition of req. Consumers wait for the high watermark, and followers for the log
 // end offset. It returns false if a wait list is full.
-func (m *Manager) addWaiter(w *waiter, req FetchRequest) bool {
+func (fs *fetchServer) addWaiter(w *waiter, req FetchRequest) bool {
 	ev := highWatermarkMoved
 	if req.ReplicaID != ConsumerReplicaID {
 		ev = logChanged
 	}
 	for _, f := range req.Partitions {
-		if p, err := m.partition(f.ID); err == nil && !p.addWaiter(w, ev) {
+		if p, err := fs.partitions.get(f.ID); err == nil && !p.addWaiter(w, ev) {
 			return false
 		}
 	}
 	return true
 }
 
-func (m *Manager) removeWaiter(w *waiter, req FetchRequest) {
+func (fs *fetchServer) removeWaiter(w *waiter, req FetchRequest) {
 	for _, f := range req.Partitions {
-		if p, err := m.partition(f.ID); err == nil {
+		if p, err := fs.partitions.get(f.ID); err == nil {
 			p.removeWaiter(w)
 		}
 	}

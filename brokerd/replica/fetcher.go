@@ -48,7 +48,9 @@ const (
 // fetcher replicates partitions from one leader, like Kafka's ReplicaFetcherThread. It has one connection, which
 // one goroutine owns. It sends one request at a time, because each fetch offset depends on the previous response.
 type fetcher struct {
-	m      *Manager
+	cfg *fetcherConfig
+	// all has the other fetchers, which share the memory and take over partitions.
+	all    *fetchers
 	leader int32
 	// lane selects the partitions of the leader that the fetcher is for. fetchers sets it, and cancel.
 	lane   lane
@@ -94,9 +96,10 @@ type assignment struct {
 	caughtUp bool
 }
 
-func newFetcher(m *Manager, leader int32) *fetcher {
+func newFetcher(all *fetchers, leader int32) *fetcher {
 	return &fetcher{
-		m: m, leader: leader, wake: make(chan struct{}, 1), pollOutdated: make(chan struct{}, 1), set: map[fsm.PartitionID]*assignment{},
+		cfg: all.cfg, all: all, leader: leader, set: map[fsm.PartitionID]*assignment{},
+		wake: make(chan struct{}, 1), pollOutdated: make(chan struct{}, 1),
 	}
 }
 
@@ -150,14 +153,14 @@ func (f *fetcher) run(ctx context.Context) {
 	defer ending.Wait()
 	ending.Go(func() { f.endOutdatedPolls(ctx) })
 	for ctx.Err() == nil {
-		if f.m.cfg.BrokerEpoch() < 0 {
+		if f.cfg.brokerEpoch() < 0 {
 			sleep.For(ctx, registrationPoll)
 			continue
 		}
 		f.awaitFlushes(ctx)
 		round := f.nextRound(time.Now())
 		if len(round.leaving) > 0 {
-			f.m.fetchers.handOver(f, round.leaving)
+			f.all.handOver(f, round.leaving)
 		}
 		if len(f.session.partitions) == 0 {
 			f.session = followerSession{} // the round is not sent, so the leader's session is out of date
@@ -185,21 +188,21 @@ func (f *fetcher) awaitFlushes(ctx context.Context) {
 		return
 	}
 	limit := flushWaitMax
-	if len(f.m.dirs) == 1 {
+	if f.cfg.oneDirectory {
 		limit = flushWaitOneDirMax
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	f.m.awaitFlushes(ctx, f.flushes)
+	f.cfg.partitions.awaitFlushes(ctx, f.flushes)
 	f.flushes = f.flushes[:0]
 }
 
 // backOff waits after a connection error. The delay doubles with each consecutive error.
 func (f *fetcher) backOff(ctx context.Context, err error) {
-	f.m.counters.fetchFail.Add(1)
+	f.cfg.counters.fetchFail.Add(1)
 	if now := time.Now(); now.Sub(f.lastWarning) >= warnInterval {
 		f.lastWarning = now
-		f.m.logger.Warn("cannot fetch from the leader", "leader", f.leader, "error", err)
+		f.cfg.logger.Warn("cannot fetch from the leader", "leader", f.leader, "error", err)
 	}
 	f.backoff = min(max(2*f.backoff, fetchBackoffMin), fetchBackoffMax)
 	sleep.For(ctx, f.backoff)
@@ -224,12 +227,12 @@ func (f *fetcher) sleep(ctx context.Context, next time.Time) {
 func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	ctx, mayWait, end := f.beginPoll(ctx)
 	defer end()
-	f.status.begin(quorumv1.FetchStep_FETCH_STEP_CONNECT, time.Now().Add(f.m.cfg.FetchWaitMax))
+	f.status.begin(quorumv1.FetchStep_FETCH_STEP_CONNECT, time.Now().Add(f.cfg.waitMax))
 	if err := f.connect(ctx); err != nil {
 		return f.cause(ctx, err)
 	}
-	f.status.begin(quorumv1.FetchStep_FETCH_STEP_REQUEST, time.Now().Add(f.m.cfg.FetchWaitMax))
-	wait := f.m.fetchWait()
+	f.status.begin(quorumv1.FetchStep_FETCH_STEP_REQUEST, time.Now().Add(f.cfg.waitMax))
+	wait := f.cfg.fetchWait()
 	if f.lane == laneCopies {
 		wait = min(wait, copyPoll) // the copy may have lost its place here meanwhile
 	}
@@ -259,7 +262,7 @@ func (f *fetcher) cause(ctx context.Context, err error) error {
 
 func (f *fetcher) connect(ctx context.Context) (err error) {
 	if f.conn == nil {
-		ctx, cancel := context.WithTimeout(ctx, f.m.cfg.FetchWaitMax+fetchGrace)
+		ctx, cancel := context.WithTimeout(ctx, f.cfg.waitMax+fetchGrace)
 		defer cancel()
 		f.conn, err = f.dial(ctx)
 	}
@@ -269,24 +272,24 @@ func (f *fetcher) connect(ctx context.Context) (err error) {
 // dial connects to the leader's inter-broker listener. It looks up the address each time, because a restarted broker may
 // have a new one.
 func (f *fetcher) dial(ctx context.Context) (*wire.Conn, error) {
-	b, ok := f.m.image.Load().Broker(f.leader)
+	b, ok := f.cfg.images.latest.Load().Broker(f.leader)
 	if !ok {
 		return nil, fmt.Errorf("broker %d is not registered", f.leader)
 	}
-	l, ok := b.Listener(f.m.cfg.Listener)
+	l, ok := b.Listener(f.cfg.listener)
 	if !ok {
-		return nil, fmt.Errorf("broker %d has no listener %s", f.leader, f.m.cfg.Listener)
+		return nil, fmt.Errorf("broker %d has no listener %s", f.leader, f.cfg.listener)
 	}
 	return wire.Dial(ctx, l.Address(), wire.Options{
-		ClientID: fmt.Sprintf("broker-%d-fetcher", f.m.cfg.NodeID), Dial: f.m.cfg.Dial, Timeout: f.m.cfg.FetchWaitMax + fetchGrace,
-		Security: f.m.cfg.Security, BrokerID: f.leader,
+		ClientID: fmt.Sprintf("broker-%d-fetcher", f.cfg.self), Dial: f.cfg.dial, Timeout: f.cfg.waitMax + fetchGrace,
+		Security: f.cfg.security, BrokerID: f.leader,
 	})
 }
 
 func (f *fetcher) disconnect() {
 	f.session = followerSession{}
 	if f.conn != nil {
-		f.m.logIfError("cannot close the connection to the leader", f.conn.Close())
+		logIfError(f.cfg.logger, "cannot close the connection to the leader", f.conn.Close())
 		f.conn = nil
 	}
 }

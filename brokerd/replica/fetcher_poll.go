@@ -66,14 +66,14 @@ func (f *fetcher) endOutdatedPolls(ctx context.Context) {
 // askToEndPolls makes the leader end this broker's long polls. It uses a new connection each time. That is rare, and a
 // lasting one would double the connections between brokers.
 func (f *fetcher) askToEndPolls(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, f.m.cfg.FetchWaitMax)
+	ctx, cancel := context.WithTimeout(ctx, f.cfg.waitMax)
 	defer cancel()
 	conn, err := f.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }() // the result is known
-	resp, err := conn.Request(ctx, f.newRequest(f.m.cfg.BrokerEpoch()))
+	resp, err := conn.Request(ctx, f.newRequest(f.cfg.brokerEpoch()))
 	if err != nil {
 		return err
 	}

@@ -113,7 +113,7 @@ func TestANewPartitionEndsThePollAndKeepsTheSessionIfItCan(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, leader := newTestManager(t), &pollingLeader{kind: c.leader, endPoll: make(chan struct{}, 1)}
-				s.cfg.Dial, s.cfg.Listener = leader.dial, "PLAINTEXT"
+				s.fetchers.cfg.dial, s.fetchers.cfg.listener = leader.dial, "PLAINTEXT"
 				s.registerBroker2(&metadatav1.Listener{Name: "PLAINTEXT", Host: "b2", Port: 9092})
 				for topic := range byte(3) {
 					s.followed(topic + 1)

@@ -57,7 +57,7 @@ type fetchItem struct {
 // position.
 func (f *fetcher) nextRound(now time.Time) round {
 	s := &f.session
-	if brokerEpoch := f.m.cfg.BrokerEpoch(); s.id == 0 || s.brokerEpoch != brokerEpoch {
+	if brokerEpoch := f.cfg.brokerEpoch(); s.id == 0 || s.brokerEpoch != brokerEpoch {
 		*s = followerSession{brokerEpoch: brokerEpoch, partitions: map[fsm.PartitionID]fetchItem{}}
 	}
 	candidates := f.candidates()
@@ -84,7 +84,7 @@ func (f *fetcher) candidates() map[fsm.PartitionID]*assignment {
 	defer f.mu.Unlock()
 	s.recheck, f.changed = slices.AppendSeq(s.recheck, maps.Keys(f.changed)), nil
 	f.grown, f.outdated = false, false
-	if changes := f.m.spaceChanges.Load(); changes != s.spaceChanges || s.id == 0 {
+	if changes := f.cfg.spaceChanges.Load(); changes != s.spaceChanges || s.id == 0 {
 		s.spaceChanges = changes
 		for id := range f.set {
 			s.recheck = append(s.recheck, id)
@@ -103,7 +103,7 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 	if a == nil {
 		return fetchItem{}, false
 	}
-	if f.m.laneOf(a.p) != f.lane {
+	if f.cfg.throttles.laneOf(a.p) != f.lane {
 		r.leaving = append(r.leaving, a)
 		return fetchItem{}, false
 	}
@@ -128,7 +128,7 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 func (f *fetcher) newRequest(brokerEpoch int64) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.SessionEpoch = wire.ReplicaFetchVersion, -1
-	req.ReplicaState.ID, req.ReplicaState.Epoch = f.m.cfg.NodeID, brokerEpoch
+	req.ReplicaState.ID, req.ReplicaState.Epoch = f.cfg.self, brokerEpoch
 	return req
 }
 
@@ -137,7 +137,7 @@ func (f *fetcher) request(r round, wait time.Duration) *kmsg.FetchRequest {
 	req := f.newRequest(f.session.brokerEpoch)
 	// Round up, or the fetcher would spin during the last millisecond of a partition's delay.
 	req.MaxWaitMillis = int32((wait + time.Millisecond - 1).Milliseconds())
-	req.MinBytes, req.MaxBytes = 1, f.m.fetchers.responseBytesMax()
+	req.MinBytes, req.MaxBytes = 1, f.all.responseBytesMax()
 	req.SessionID, req.SessionEpoch = f.session.id, f.session.epoch
 	topics := map[fsm.UUID]int{}
 	for _, item := range r.items {

@@ -56,7 +56,7 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	case errors.Is(err, errNotFollowing):
 		return // the role changed while the fetch was in flight
 	case errors.Is(err, ErrStorage):
-		f.m.logError("cannot write replicated records", err)
+		f.cfg.logger.Error("cannot write replicated records", "error", err)
 	case err != nil:
 		f.partitionFailed(item.p, err)
 		item.backoff = min(max(2*item.backoff, partitionBackoffMin), partitionBackoffMax)
@@ -72,7 +72,7 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	if len(c.records) > 0 && (f.lane == laneDurable || f.lane == laneOrdinary && item.p.log.TransactionalEnd() > 0) {
 		f.flushes = append(f.flushes, flushWait{id: item.p.id, end: item.p.log.EndOffset()})
 	}
-	f.m.counters.bytesCopied.Add(int64(len(c.records)))
+	f.cfg.counters.bytesCopied.Add(int64(len(c.records)))
 	f.recordReceived(item, c)
 	f.reportTruncation(item, t)
 }
@@ -98,18 +98,18 @@ func (f *fetcher) reportTruncation(item fetchItem, t truncation) {
 	if t.none() {
 		return
 	}
-	f.m.counters.truncations.Add(1)
+	f.cfg.counters.truncations.Add(1)
 	fields := []any{"partition", item.p.name(), "leader", f.leader, "leader_epoch", item.leaderEpoch, "from", t.from, "to", t.to, "high_watermark", t.high}
 	if t.kept.Path != "" {
 		fields = append(fields, "first_offset", t.kept.First, "last_offset", t.kept.Last, "path", t.kept.Path)
 	}
 	switch {
 	case t.kept.GivenUp:
-		f.m.logger.Warn("truncated records that may have been acknowledged; print them with `skiff log dump PATH`", fields...)
-		f.m.purgeSoon() // also lists the tail
+		f.cfg.logger.Warn("truncated records that may have been acknowledged; print them with `skiff log dump PATH`", fields...)
+		f.cfg.purgeSoon() // also lists the tail
 	case t.kept.skipped != nil:
-		f.m.logger.Warn("truncated uncommitted records without saving them", append(fields, "error", t.kept.skipped)...)
+		f.cfg.logger.Warn("truncated uncommitted records without saving them", append(fields, "error", t.kept.skipped)...)
 	default:
-		f.m.logger.Info("truncated to follow the leader", fields...)
+		f.cfg.logger.Info("truncated to follow the leader", fields...)
 	}
 }

@@ -103,16 +103,16 @@ func (f *fetcher) partitionFailed(p *Partition, err error) {
 		s.partitions = map[*Partition]partitionFailure{}
 	}
 	s.partitions[p] = failure
-	log, message := f.m.logger.Debug, "partition fetch failed"
+	log, message := f.cfg.logger.Debug, "partition fetch failed"
 	if now.Sub(failure.first) >= failingAfter && now.Sub(s.warned) >= warnInterval {
-		s.warned, log, message = now, f.m.logger.Warn, "partition fetch keeps failing"
+		s.warned, log, message = now, f.cfg.logger.Warn, "partition fetch keeps failing"
 	}
 	s.mu.Unlock()
 	log(message, "partition", p.name(), "leader", f.leader, "duration", now.Sub(failure.first), "error", err)
 }
 
 func (f *fetcher) expired(failure partitionFailure, now time.Time) bool {
-	return now.Sub(failure.last) > f.m.cfg.FetchWaitMax+failureExpiry
+	return now.Sub(failure.last) > f.cfg.waitMax+failureExpiry
 }
 
 // failure returns the fetcher's lasting failure, if it has one.
@@ -144,10 +144,12 @@ func (f *fetcher) failure(now time.Time) (FetchFailure, bool) {
 }
 
 // FetchFailures returns at most one failure for each leader, the longest first. It never waits for a disk.
-func (m *Manager) FetchFailures() []FetchFailure {
-	m.fetchers.mu.Lock()
-	all := slices.Collect(maps.Values(m.fetchers.bySource))
-	m.fetchers.mu.Unlock()
+func (m *Manager) FetchFailures() []FetchFailure { return m.fetchers.failures() }
+
+func (fs *fetchers) failures() []FetchFailure {
+	fs.mu.Lock()
+	all := slices.Collect(maps.Values(fs.bySource))
+	fs.mu.Unlock()
 	var list []FetchFailure
 	now := time.Now()
 	for _, f := range all {
@@ -170,7 +172,7 @@ func (m *Manager) FetchFailures() []FetchFailure {
 // Lag returns how far a follower's log ends below the high watermark in its latest fetch response. It never waits for a
 // disk.
 func (m *Manager) Lag(id fsm.PartitionID) int64 {
-	p, err := m.partition(id)
+	p, err := m.partitions.get(id)
 	if err != nil {
 		return 0
 	}
@@ -180,10 +182,8 @@ func (m *Manager) Lag(id fsm.PartitionID) int64 {
 // FailedReplicas returns the error of each replica that could not be opened, has failed in an online directory, or has
 // records that cannot be read. It never waits for a disk.
 func (m *Manager) FailedReplicas() map[fsm.PartitionID]error {
-	m.mu.RLock()
-	failed, closed := maps.Clone(m.unopened), m.closed
-	m.mu.RUnlock()
-	for p := range sleep.Spread(m.openPartitions()) {
+	failed, closed := m.partitions.failures()
+	for p := range sleep.Spread(m.partitions.all()) {
 		switch err, d := p.failure.Load(), p.damaged(); {
 		case closed || p.offline() || err != nil && errors.Is(*err, ErrUnknownPartition): // the last one was removed meanwhile
 		case err != nil:

@@ -2,9 +2,15 @@ package replica
 
 import (
 	"context"
+	"net"
 	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/wire"
 )
 
 // lane is a kind of partition that has its own fetcher for each leader. The other partitions then wait neither for the
@@ -17,8 +23,8 @@ const (
 	laneCopies
 )
 
-func (m *Manager) laneOf(p *Partition) lane {
-	if _, paced := m.pacedHere(p); paced {
+func (t *throttles) laneOf(p *Partition) lane {
+	if _, paced := t.pacedHere(p); paced {
 		return laneCopies
 	}
 	if p.waitsForDisk() {
@@ -33,9 +39,34 @@ type source struct {
 	lane   lane
 }
 
+// fetcherConfig is what the fetchers use of their broker. Its fields never change.
+type fetcherConfig struct {
+	self        int32
+	brokerEpoch func() int64
+	// listener, dial, security, waitMax and memory are from Config.
+	listener string
+	dial     func(ctx context.Context, address string) (net.Conn, error)
+	security wire.Security
+	waitMax  time.Duration
+	memory   int64
+	// fetchWait returns waitMax, or less if the broker's session is short.
+	fetchWait func() time.Duration
+	// oneDirectory is true if the broker has a single log directory. spaceChanges is space.changes of all of them.
+	oneDirectory bool
+	spaceChanges *atomic.Int64
+	// purgeSoon has a saved tail listed.
+	purgeSoon func()
+
+	images     *images
+	partitions *partitionSet
+	throttles  *throttles
+	counters   *counters
+	logger     hclog.Logger
+}
+
 // fetchers manages up to three fetchers for each broker that this broker replicates from.
 type fetchers struct {
-	m       *Manager
+	cfg     *fetcherConfig
 	ctx     context.Context //nolint:containedctx // it controls the lifetime of the fetchers
 	running sync.WaitGroup
 
@@ -45,14 +76,14 @@ type fetchers struct {
 	byPartition map[fsm.PartitionID]*fetcher
 }
 
-func newFetchers(ctx context.Context, m *Manager) *fetchers {
-	return &fetchers{m: m, ctx: ctx, bySource: map[source]*fetcher{}, byPartition: map[fsm.PartitionID]*fetcher{}}
+func newFetchers(ctx context.Context, cfg *fetcherConfig) *fetchers {
+	return &fetchers{cfg: cfg, ctx: ctx, bySource: map[source]*fetcher{}, byPartition: map[fsm.PartitionID]*fetcher{}}
 }
 
 // assign adds a partition to the leader's fetcher, and starts the fetcher if necessary. Call notify after the last
 // assign, so that a large delta ends each long poll only once.
 func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
-	from := source{leader: leader, lane: fs.m.laneOf(p)}
+	from := source{leader: leader, lane: fs.cfg.throttles.laneOf(p)}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	fs.add(p, from, leaderEpoch)
@@ -62,7 +93,7 @@ func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
 func (fs *fetchers) add(p *Partition, from source, leaderEpoch int32) {
 	f, ok := fs.bySource[from]
 	if !ok {
-		f = newFetcher(fs.m, from.leader)
+		f = newFetcher(fs, from.leader)
 		f.lane = from.lane
 		fs.bySource[from] = f
 		ctx, cancel := context.WithCancel(fs.ctx)
@@ -79,7 +110,7 @@ func (fs *fetchers) add(p *Partition, from source, leaderEpoch int32) {
 // that the other one has already acknowledged.
 func (fs *fetchers) handOver(f *fetcher, list []*assignment) {
 	for _, a := range list {
-		to := source{leader: f.leader, lane: fs.m.laneOf(a.p)}
+		to := source{leader: f.leader, lane: fs.cfg.throttles.laneOf(a.p)}
 		fs.mu.Lock()
 		if f.holds(a) {
 			fs.remove(a.p.id)
@@ -102,7 +133,7 @@ func (fs *fetchers) release(id fsm.PartitionID) {
 func (fs *fetchers) remove(id fsm.PartitionID) {
 	if f, ok := fs.byPartition[id]; ok {
 		f.remove(id)
-		fs.m.copiesIn.release(copyID{id, fs.m.cfg.NodeID})
+		fs.cfg.throttles.copiesIn.release(copyID{id, fs.cfg.self})
 		delete(fs.byPartition, id)
 	}
 }
@@ -135,10 +166,10 @@ func (fs *fetchers) wait() { fs.running.Wait() }
 
 // responseBytesMax returns each fetcher's share of Config.FetchMemory.
 func (fs *fetchers) responseBytesMax() int32 {
-	if fs.m.cfg.FetchMemory <= 0 {
+	if fs.cfg.memory <= 0 {
 		return fetchBytesMax
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	return int32(min(fetchBytesMax, fs.m.cfg.FetchMemory/int64(max(len(fs.bySource), 1))))
+	return int32(min(fetchBytesMax, fs.cfg.memory/int64(max(len(fs.bySource), 1))))
 }

@@ -29,25 +29,29 @@ type FetchSession struct {
 // OpenFetchSession starts a session for a follower. The caller must close it. It returns nil if the broker is not
 // registered or has too many sessions; the follower then fetches without one.
 func (m *Manager) OpenFetchSession(follower int32) *FetchSession {
-	img := m.image.Load()
+	return m.fetchServer.openSession(follower)
+}
+
+func (fs *fetchServer) openSession(follower int32) *FetchSession {
+	img := fs.images.latest.Load()
 	if img == nil {
 		return nil
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, ok := img.Broker(follower); !ok || len(m.sessions[follower]) >= sessionsPerFollowerMax {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if _, ok := img.Broker(follower); !ok || len(fs.sessions[follower]) >= sessionsPerFollowerMax {
 		return nil
 	}
-	s := &FetchSession{session: m.newSession(), follower: follower, responded: time.Now()}
-	m.sessions[follower] = append(m.sessions[follower], s)
+	s := &FetchSession{session: fs.newSession(), follower: follower, responded: time.Now()}
+	fs.sessions[follower] = append(fs.sessions[follower], s)
 	return s
 }
 
 // endPolls ends the long polls of a follower that has new partitions to fetch.
-func (m *Manager) endPolls(follower int32) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	for _, s := range m.sessions[follower] {
+func (fs *fetchServer) endPolls(follower int32) {
+	fs.mu.RLock()
+	defer fs.mu.RUnlock()
+	for _, s := range fs.sessions[follower] {
 		s.endPoll.Store(true)
 		s.waiter.signal()
 	}
@@ -56,12 +60,12 @@ func (m *Manager) endPolls(follower int32) {
 // Close ends the session. Call it exactly once.
 func (s *FetchSession) Close() {
 	s.forgetAll()
-	s.m.mu.Lock()
-	defer s.m.mu.Unlock()
-	others := slices.DeleteFunc(s.m.sessions[s.follower], func(other *FetchSession) bool { return other == s })
-	if s.m.sessions[s.follower] = others; len(others) == 0 {
-		delete(s.m.sessions, s.follower)
-		s.m.contacts.forget(s.follower)
+	s.server.mu.Lock()
+	defer s.server.mu.Unlock()
+	others := slices.DeleteFunc(s.server.sessions[s.follower], func(other *FetchSession) bool { return other == s })
+	if s.server.sessions[s.follower] = others; len(others) == 0 {
+		delete(s.server.sessions, s.follower)
+		s.server.contacts.forget(s.follower)
 	}
 }
 
@@ -74,10 +78,10 @@ func (s *FetchSession) Fetch(ctx context.Context, req FetchRequest) []FetchResul
 	for _, f := range req.Partitions {
 		s.update(f)
 	}
-	b, registered := s.m.image.Load().Broker(s.follower)
+	b, registered := s.server.images.latest.Load().Broker(s.follower)
 	s.servesConsumers.Store(registered && b.ServesAsFollower())
-	s.m.contacts.heard(s.follower, s.responded)
-	if s.m.knowsBrokerEpoch(req) {
+	s.server.contacts.heard(s.follower, s.responded)
+	if s.server.images.knowsBrokerEpoch(req) {
 		s.lastFetch.Store(&sessionFetch{follower: s.follower, at: time.Now()})
 	}
 	results := s.read(req, true).repeat(ctx, req, s.waiter, func() readPass { return s.read(req, false) })

@@ -26,7 +26,7 @@ func runSessionTest(t *testing.T, test func(t *testing.T, s sessionTest)) {
 		time.Sleep(time.Until(epochZero)) // the timestamp of the test's records
 		s := sessionTest{testManager: newTestManager(t)}
 		s.replicated(1)
-		s.p, s.session = s.openPartitions()[0], s.OpenFetchSession(2)
+		s.p, s.session = s.partitions.all()[0], s.OpenFetchSession(2)
 		s.fetch(0)
 		test(t, s)
 		if s.session.Close(); len(s.p.waiters.sessions) != 0 {
@@ -111,7 +111,7 @@ func TestSessionsAreLimited(t *testing.T) {
 func TestAFollowerSendsOnlyChangedPositions(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
 		s.change(s.p.id, &metadatav1.PartitionChange{Leader: new(int32(2))})
-		f := newFetcher(s.Manager, 2)
+		f := newFetcher(s.fetchers, 2)
 		// exchange checks the next request and delivers a response with the given session id.
 		exchange := func(name string, items, forgotten int, session int32, partitions ...kmsg.FetchResponseTopicPartition) {
 			t.Helper()

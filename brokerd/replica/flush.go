@@ -174,15 +174,15 @@ func (m *Manager) AwaitFlushed(ctx context.Context, appends []Appended) []error 
 	for i, a := range appends {
 		waits[i] = flushWait{id: a.ID, end: a.LastOffset + 1}
 	}
-	return m.awaitFlushes(ctx, waits)
+	return m.partitions.awaitFlushes(ctx, waits)
 }
 
 // awaitFlushes waits for one log at a time, and begins with the one that was queued last. The others have usually
 // finished by then, so a request for a thousand logs does not wake a thousand times.
-func (m *Manager) awaitFlushes(ctx context.Context, waits []flushWait) []error {
+func (s *partitionSet) awaitFlushes(ctx context.Context, waits []flushWait) []error {
 	errs := make([]error, len(waits))
 	for i := range slices.Backward(waits) {
-		errs[i] = await(ctx, m, waits[i:i+1])[0]
+		errs[i] = await(ctx, s, waits[i:i+1])[0]
 	}
 	return errs
 }

@@ -172,7 +172,7 @@ func TestOtherFlushValuesLimitTheUnflushedTail(t *testing.T) {
 		time.Sleep(time.Until(epochZero)) // the time of the records
 		s := newTestManager(t)
 		id := s.replicated(1)
-		p, err := s.partition(id)
+		p, err := s.partitions.get(id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -318,7 +318,7 @@ func TestASlowDirectoryIsLeftOutOfTheFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestManagerWith(t, 2)
 		s.set(fsm.BrokerResource(""), "log.flush.interval.messages", "1")
-		f := newFetcher(s.Manager, 2)
+		f := newFetcher(s.fetchers, 2)
 		f.lane = laneDurable
 		slow := s.replicated(1)
 		fast := fsm.PartitionID{Topic: slow.Topic, Partition: 1}
@@ -328,7 +328,7 @@ func TestASlowDirectoryIsLeftOutOfTheFetch(t *testing.T) {
 		resp := &kmsg.FetchResponse{SessionID: 1}
 		for _, id := range []fsm.PartitionID{fast, slow} {
 			s.change(id, &metadatav1.PartitionChange{Leader: new(int32(2))})
-			p, err := s.partition(id)
+			p, err := s.partitions.get(id)
 			if err != nil {
 				t.Fatal(err)
 			}

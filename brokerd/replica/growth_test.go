@@ -56,10 +56,10 @@ func TestPeriodicTasksAllocateNothingForAPartition(t *testing.T) {
 func TestTheListOfPartitionsFollowsTheMapAndNeverChanges(t *testing.T) {
 	s := newTestManager(t)
 	first, second := s.create(1), s.create(2)
-	before := s.openPartitions()
+	before := s.partitions.all()
 	s.remove(first)
 	third := s.create(3)
-	if got := s.openPartitions(); len(got) != 2 || got[0].id != second || got[1].id != third {
+	if got := s.partitions.all(); len(got) != 2 || got[0].id != second || got[1].id != third {
 		t.Errorf("the list is %v, want %v and %v", got, second, third)
 	}
 	if before[0].id != first || before[1].id != second {
@@ -94,7 +94,7 @@ func TestEachTopicOfADeltaGetsItsOwnSettings(t *testing.T) {
 	}
 	want := func(step string, limits ...int32) {
 		t.Helper()
-		for _, p := range s.openPartitions() {
+		for _, p := range s.partitions.all() {
 			if got, want := p.settings.MaxMessageBytes, limits[p.id.Topic[15]-1]; got != want {
 				t.Errorf("%s: %s has max.message.bytes %d, want %d", step, p.name(), got, want)
 			}
@@ -116,7 +116,7 @@ func TestAllReplicasOfADeletedTopicBecomeStrays(t *testing.T) {
 	topic := s.createLarge(1, 2*closersMax)
 	s.append(fsm.PartitionID{Topic: topic, Partition: 7})
 	s.remove(fsm.PartitionID{Topic: topic})
-	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 2*closersMax || len(s.openPartitions()) != 0 {
+	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 2*closersMax || len(s.partitions.all()) != 0 {
 		t.Fatalf("partitions %v, stray %v", in, away)
 	}
 }

@@ -21,7 +21,7 @@ type host struct {
 	newView func(topicconfig.Settings) view
 	// directoryState is view.directoryState.
 	directoryState func(broker int32, directory fsm.UUID) (online, writable bool)
-	// isolated is Manager.isolated. If it is nil, the leader never is.
+	// isolated is contacts.isolated. If it is nil, the leader never is.
 	isolated func(*Partition) bool
 	// requestFlush asks the directory's committer for a flush. It does not block. Partition.mu must be held.
 	requestFlush func(*Partition)
@@ -46,7 +46,7 @@ type host struct {
 // newHost returns what the partitions in d share.
 func (m *Manager) newHost(d *directory) *host {
 	return &host{
-		newView: m.newView, directoryState: m.directoryState, isolated: m.isolated, requestFlush: d.committer.add,
+		newView: m.images.newView, directoryState: m.images.directoryState, isolated: m.contacts.isolated, requestFlush: d.committer.add,
 		growth:          semaphore.NewWeighted(growthMax(m.cfg.PlainBytesMax)),
 		flushLog:        func(l *partlog.Log) error { return d.journal.Flush(l) },
 		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },

@@ -128,7 +128,7 @@ func TestAFetcherLearnsOfEachChangeThatNoFetchHasCaused(t *testing.T) {
 			runSessionTest(t, func(t *testing.T, s sessionTest) {
 				s.append(s.p.id)
 				s.fetch(3)
-				s.cfg.BrokerEpoch = func() int64 { return noEpoch } // the fetcher builds no round by itself
+				s.fetchers.cfg.brokerEpoch = func() int64 { return noEpoch } // the fetcher builds no round by itself
 				s.reassign(s.p.id, []int32{1, 2}, 2, 1)
 				f := s.fetchers.bySource[source{leader: 2}]
 				f.nextRound(time.Now())

@@ -133,7 +133,7 @@ type InventoryState struct {
 
 // InventoryState returns the current state. It is safe for concurrent use and does not block.
 func (m *Manager) InventoryState() InventoryState {
-	img := m.applied.Load() // loaded first, so that the other values are at least as new
+	img := m.images.applied.Load() // loaded first, so that the other values are at least as new
 	waiting, changes := m.inventory.get()
 	return InventoryState{Image: img, Generation: m.generation(changes), Awaiting: waiting, Strays: m.anyStrays()}
 }
@@ -175,7 +175,7 @@ func (m *Manager) notifyInventory(d *fsm.Delta) {
 // The log of a waiting partition cannot grow, because its role was stopped before the wait began.
 func (m *Manager) Inventory(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error) {
 	waiting, _ := m.inventory.get()
-	held := m.openPartitions()
+	held := m.partitions.all()
 	list := []*controllerv1.ReplicaInventory{}
 	add := func(id fsm.PartitionID, r *controllerv1.ReplicaInventory) {
 		r.MovedTo = m.inventory.movedTo(id)
@@ -191,8 +191,8 @@ func (m *Manager) Inventory(also func(fsm.PartitionID) bool) ([]*controllerv1.Re
 			add(p.id, p.inventory())
 		}
 	}
-	for _, id := range m.unopenedIDs() {
-		if waiting > 0 || also(id) || m.withoutLeader(id) {
+	for _, id := range m.partitions.unopenedIDs() {
+		if waiting > 0 || also(id) || m.images.withoutLeader(id) {
 			add(id, unreadableInventory(id))
 		}
 	}
@@ -217,19 +217,13 @@ func unreadableInventory(id fsm.PartitionID) *controllerv1.ReplicaInventory {
 	}
 }
 
-// withoutLeader reports whether a partition has no leader in the metadata.
-func (m *Manager) withoutLeader(id fsm.PartitionID) bool {
-	p, ok := m.image.Load().Partition(id)
-	return ok && p.Leader == noLeader
-}
-
 // comparesLogs reports whether the partition may need an unclean election. Partitions that wait after a restore do not
 // count: they can be millions, and their election needs the earlier leader epochs of few logs.
 func (m *Manager) comparesLogs(p *Partition) bool {
 	if !p.leaderless() {
 		return false
 	}
-	part, ok := m.image.Load().Partition(p.id)
+	part, ok := m.images.latest.Load().Partition(p.id)
 	return ok && !part.AwaitingInventory
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 )
@@ -43,13 +45,20 @@ type lease struct {
 	offset int64
 }
 
-// contacts records when the controller and the followers were last heard.
+// contacts records when the controller and the followers were last heard. From that it decides whether this broker may
+// still serve the partitions that it leads.
 type contacts struct {
+	self         int32
+	fetchWaitMax time.Duration
+	images       *images
+	partitions   *partitionSet
+	logger       hclog.Logger
+
 	// lease is nil before the first heartbeat.
 	lease atomic.Pointer[lease]
-	// isolated is the number of isolated leaders at the last check, and all is true if no other leader had a successor.
-	isolated atomic.Int64
-	all      atomic.Bool
+	// isolatedLeaders is the count of the last check, and all is true if no other leader had a successor.
+	isolatedLeaders atomic.Int64
+	all             atomic.Bool
 	// outdatedUntil is the argument of MarkOutdated, or 0.
 	outdatedUntil atomic.Int64
 
@@ -59,32 +68,34 @@ type contacts struct {
 }
 
 // RenewLease records a successful heartbeat. Call it from one goroutine.
-func (m *Manager) RenewLease(h Heartbeat) {
+func (m *Manager) RenewLease(h Heartbeat) { m.contacts.renew(h) }
+
+func (c *contacts) renew(h Heartbeat) {
 	next := &lease{expires: h.Sent.Add(h.SessionTimeout), timeout: h.SessionTimeout, offset: h.MetadataOffset}
-	if last := m.contacts.lease.Load(); last != nil && !h.Fenced && time.Now().Before(last.expires) {
+	if last := c.lease.Load(); last != nil && !h.Fenced && time.Now().Before(last.expires) {
 		next.offset = last.offset
 	}
-	m.contacts.lease.Store(next)
+	c.lease.Store(next)
 }
 
 // leaseValid reports whether the controller has recently confirmed this broker's view of its leaderships.
-func (m *Manager) leaseValid() bool {
-	l := m.contacts.lease.Load()
+func (c *contacts) leaseValid() bool {
+	l := c.lease.Load()
 	if l == nil {
 		return true
 	}
-	img := m.applied.Load()
+	img := c.images.applied.Load()
 	return time.Now().Before(l.expires) && img != nil && img.AppliedOffset() >= l.offset
 }
 
 // fetchWait returns how long this broker's fetch may wait at the leader. A fetch proves contact only at the time of the
 // previous response, so two waits must fit well into a session. Otherwise idle leaders would be isolated whenever the
 // quorum is down.
-func (m *Manager) fetchWait() time.Duration {
-	if l := m.contacts.lease.Load(); l != nil {
-		return min(m.cfg.FetchWaitMax, l.timeout/4)
+func (c *contacts) fetchWait() time.Duration {
+	if l := c.lease.Load(); l != nil {
+		return min(c.fetchWaitMax, l.timeout/4)
 	}
-	return m.cfg.FetchWaitMax
+	return c.fetchWaitMax
 }
 
 // heard records that a follower still followed this broker at the given time.
@@ -114,12 +125,12 @@ func (c *contacts) heardAny(followers []int32) bool {
 
 // successors returns the replicas that the controller could elect instead of this broker: the other members of the
 // maximal ISR, and the unfenced members of the ELR. p.mu must be held.
-func (m *Manager) successors(p *Partition) []int32 {
+func (c *contacts) successors(p *Partition) []int32 {
 	if p.leader == nil {
 		return nil
 	}
-	ids := slices.DeleteFunc(slices.Clone(p.leader.isr.maximal()), func(id int32) bool { return id == m.cfg.NodeID })
-	img := m.image.Load()
+	ids := slices.DeleteFunc(slices.Clone(p.leader.isr.maximal()), func(id int32) bool { return id == c.self })
+	img := c.images.latest.Load()
 	registered, _ := img.Partition(p.id)
 	for _, id := range registered.ELR {
 		if b, ok := img.Broker(id); ok && !b.Fenced {
@@ -130,12 +141,12 @@ func (m *Manager) successors(p *Partition) []int32 {
 }
 
 // isolated reports whether p is an isolated leader. p.mu must be held.
-func (m *Manager) isolated(p *Partition) bool {
-	if m.leaseValid() {
+func (c *contacts) isolated(p *Partition) bool {
+	if c.leaseValid() {
 		return false
 	}
-	successors := m.successors(p)
-	return len(successors) > 0 && !m.contacts.heardAny(successors)
+	successors := c.successors(p)
+	return len(successors) > 0 && !c.heardAny(successors)
 }
 
 // checkContact returns ErrNotLeaderOrFollower if this replica is an isolated leader. mu must be held.
@@ -147,27 +158,29 @@ func (p *Partition) checkContact() error {
 }
 
 // Isolated reports whether this broker leads a partition, but refuses its clients because it may have been replaced.
-func (m *Manager) Isolated(id fsm.PartitionID) bool {
-	if m.roleOutdated(id) {
+func (m *Manager) Isolated(id fsm.PartitionID) bool { return m.contacts.refusesClients(id) }
+
+func (c *contacts) refusesClients(id fsm.PartitionID) bool {
+	if c.roleOutdated(id) {
 		return true
 	}
-	if m.leaseValid() {
+	if c.leaseValid() {
 		return false
 	}
-	p, err := m.partition(id)
+	p, err := c.partitions.get(id)
 	if err != nil {
 		return false
 	}
-	if !m.lockUnlessHung(p) {
+	if !p.lockUnlessHung() {
 		return true
 	}
 	defer p.mu.Unlock()
-	return m.isolated(p)
+	return c.isolated(p)
 }
 
 // lockUnlessHung acquires p.mu, or returns false once a write to its directory has waited for hungWriteAfter. A hung
 // append holds that lock, and also blocks new metadata. So p then counts as isolated.
-func (m *Manager) lockUnlessHung(p *Partition) bool {
+func (p *Partition) lockUnlessHung() bool {
 	for !p.mu.TryLock() {
 		if p.dir.writes.Longest() > hungWriteAfter {
 			return false
@@ -179,38 +192,40 @@ func (m *Manager) lockUnlessHung(p *Partition) bool {
 
 // CutOff reports whether this broker is isolated in every partition in which another replica could replace it, and
 // leads at least one such partition. An outdated broker is cut off too.
-func (m *Manager) CutOff() bool { return m.contacts.all.Load() && !m.leaseValid() || m.Outdated() }
+func (m *Manager) CutOff() bool {
+	return m.contacts.all.Load() && !m.contacts.leaseValid() || m.Outdated()
+}
 
 // watchIsolation calls checkIsolation until ctx is done.
-func (m *Manager) watchIsolation(ctx context.Context) {
+func (c *contacts) watchIsolation(ctx context.Context) {
 	for ctx.Err() == nil {
 		sleep.For(ctx, isolationCheckInterval)
-		isolated, connected := m.checkIsolation()
-		m.contacts.all.Store(isolated > 0 && connected == 0)
-		switch before := m.contacts.isolated.Swap(isolated); {
+		isolated, connected := c.checkIsolation()
+		c.all.Store(isolated > 0 && connected == 0)
+		switch before := c.isolatedLeaders.Swap(isolated); {
 		case before == 0 && isolated > 0:
-			m.logger.Warn("no contact with the controller or an in-sync follower; refusing clients of these partitions", "partitions", isolated,
+			c.logger.Warn("no contact with the controller or an in-sync follower; refusing clients of these partitions", "partitions", isolated,
 				"fix", "check this broker's network, and run `skiff doctor`")
 		case before > 0 && isolated == 0:
-			m.logger.Info("no longer an isolated leader")
+			c.logger.Info("no longer an isolated leader")
 		}
 	}
 }
 
 // checkIsolation wakes the requests that wait on isolated leaders, so that their clients look for the new leader. It
 // counts the leaders that have successors. Both counts are 0 while the lease is valid.
-func (m *Manager) checkIsolation() (isolated, connected int64) {
-	if m.leaseValid() {
+func (c *contacts) checkIsolation() (isolated, connected int64) {
+	if c.leaseValid() {
 		return 0, 0
 	}
-	for _, p := range m.openPartitions() {
-		if !m.lockUnlessHung(p) {
+	for _, p := range c.partitions.all() {
+		if !p.lockUnlessHung() {
 			isolated++
 			continue
 		}
-		switch successors := m.successors(p); {
+		switch successors := c.successors(p); {
 		case len(successors) == 0:
-		case m.contacts.heardAny(successors):
+		case c.heardAny(successors):
 			connected++
 		default:
 			isolated++

@@ -10,7 +10,7 @@ func TestAFencedBrokerWithAHungDiskSendsClientsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestManager(t)
 		id := s.create(1)
-		p, err := s.partition(id)
+		p, err := s.partitions.get(id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -20,7 +20,7 @@ func TestAFencedBrokerWithAHungDiskSendsClientsAway(t *testing.T) {
 		synctest.Wait()
 		p.mu.Lock() // as the hung write does
 		defer p.mu.Unlock()
-		if isolated, connected := s.checkIsolation(); !s.Isolated(id) || isolated != 1 || connected != 0 {
+		if isolated, connected := s.contacts.checkIsolation(); !s.Isolated(id) || isolated != 1 || connected != 0 {
 			t.Errorf("isolated: %t; %d isolated and %d connected leaders, want 1 and 0", s.Isolated(id), isolated, connected)
 		}
 	})

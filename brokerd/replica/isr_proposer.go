@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -21,13 +23,24 @@ const (
 	alterRetry = 50 * time.Millisecond
 )
 
+// controllerLink is how this broker sends AlterPartitions requests; see Config.
+type controllerLink struct {
+	self        int32
+	brokerEpoch func() int64
+	alter       func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
+}
+
 // proposer sends ISR proposals to the active controller in batches, one request at a time, like Kafka's
 // AlterPartitionManager. The queue holds at most one proposal for each partition.
 //
 // A proposal is retried until it is accepted, rejected or superseded by newer metadata. It never expires, because a
 // request that timed out may still have been committed (I15).
 type proposer struct {
-	m    *Manager
+	controller controllerLink
+	images     *images
+	counters   *counters
+	logger     hclog.Logger
+
 	wake chan struct{}
 	// next lists the partitions of the next batches. It is sorted, because every node copies a part of the image for each
 	// topic in a batch. run owns it.
@@ -43,8 +56,11 @@ type queuedProposal struct {
 	proposal isrProposal
 }
 
-func newProposer(m *Manager) *proposer {
-	return &proposer{m: m, wake: make(chan struct{}, 1), queue: map[fsm.PartitionID]queuedProposal{}}
+func newProposer(controller controllerLink, images *images, counters *counters, logger hclog.Logger) *proposer {
+	return &proposer{
+		controller: controller, images: images, counters: counters, logger: logger,
+		wake: make(chan struct{}, 1), queue: map[fsm.PartitionID]queuedProposal{},
+	}
 }
 
 // propose queues a proposal and replaces any older one for the same partition. It does not block.
@@ -55,10 +71,7 @@ func (o *proposer) propose(p *Partition, proposal isrProposal) {
 		o.queue[p.id] = queuedProposal{p, proposal}
 	}
 	o.mu.Unlock()
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	signal(o.wake)
 }
 
 func (o *proposer) run(ctx context.Context) {
@@ -120,13 +133,13 @@ func (o *proposer) drop(q queuedProposal) {
 func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 	ctx, cancel := context.WithTimeout(ctx, alterTimeout)
 	defer cancel()
-	resp, err := o.m.cfg.Alter(ctx, o.request(batch))
+	resp, err := o.controller.alter(ctx, o.request(batch))
 	if err != nil {
-		o.m.logger.Warn("ISR change request failed; retrying", "partitions", len(batch), "error", err)
+		o.logger.Warn("ISR change request failed; retrying", "partitions", len(batch), "error", err)
 		return false
 	}
 	if len(resp.GetPartitions()) != len(batch) {
-		o.m.logger.Error("ISR change response has the wrong number of partitions", "expected", len(batch), "received", len(resp.GetPartitions()))
+		o.logger.Error("ISR change response has the wrong number of partitions", "expected", len(batch), "received", len(resp.GetPartitions()))
 		return false
 	}
 	done, grown := true, 0
@@ -136,15 +149,15 @@ func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 		switch {
 		case r.GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
 		case q.proposal.offersLeadership:
-			o.m.logger.Info("the controller found too few replicas to replace this leader", "partition", q.p.name())
+			o.logger.Info("the controller found too few replicas to replace this leader", "partition", q.p.name())
 		case q.proposal.grows && len(batch) > partitionLinesMax:
 			grown++
 		default:
-			o.m.logger.Info("ISR changed", "partition", q.p.name(), "isr", r.GetIsr(), "partition_epoch", r.GetPartitionEpoch())
+			o.logger.Info("ISR changed", "partition", q.p.name(), "isr", r.GetIsr(), "partition_epoch", r.GetPartitionEpoch())
 		}
 	}
 	if grown > 0 {
-		o.m.logger.Info("followers joined the ISR", "partitions", grown, "metadata_offset", resp.GetMetadataOffset())
+		o.logger.Info("followers joined the ISR", "partitions", grown, "metadata_offset", resp.GetMetadataOffset())
 	}
 	return done
 }
@@ -152,10 +165,10 @@ func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 // request builds an AlterPartitions request. Each member carries the broker epoch of its last fetch, so the controller
 // can reject a follower that has restarted since then (KIP-903).
 func (o *proposer) request(batch []queuedProposal) *controllerv1.AlterPartitionsRequest {
-	epoch := o.m.cfg.BrokerEpoch()
-	req := &controllerv1.AlterPartitionsRequest{BrokerId: o.m.cfg.NodeID, BrokerEpoch: epoch}
+	epoch := o.controller.brokerEpoch()
+	req := &controllerv1.AlterPartitionsRequest{BrokerId: o.controller.self, BrokerEpoch: epoch}
 	for _, q := range batch {
-		req.Partitions = append(req.Partitions, ISRProposal{q.proposal}.Item(q.p.id, o.m.cfg.NodeID, epoch))
+		req.Partitions = append(req.Partitions, ISRProposal{q.proposal}.Item(q.p.id, o.controller.self, epoch))
 	}
 	return req
 }
@@ -187,22 +200,22 @@ func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult
 	switch code := r.GetError().GetCode(); code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
 		o.drop(q)
-		o.m.counters.altered(q.proposal)
-		if !q.proposal.aheadOf(o.m.applied.Load(), r, offset) {
+		o.counters.altered(q.proposal)
+		if !q.proposal.aheadOf(o.images.applied.Load(), r, offset) {
 			q.p.proposalAccepted(q.proposal, r.GetIsr(), r.GetLeaderEpoch(), r.GetPartitionEpoch())
 		}
 	case controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA:
 		o.drop(q)
-		o.m.logger.Info("ISR change rejected", "partition", q.p.name(), "error", r.GetError().GetMessage())
+		o.logger.Info("ISR change rejected", "partition", q.p.name(), "error", r.GetError().GetMessage())
 		q.p.proposalRejected(q.proposal)
 	case controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_FENCED_LEADER_EPOCH, controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
 		controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED:
 		o.drop(q)
 		// The local metadata is out of date. The proposal stays pending until a newer delta supersedes it.
-		o.m.logger.Info("ISR change is outdated; waiting for newer metadata", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
+		o.logger.Info("ISR change is outdated; waiting for newer metadata", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 	default:
-		o.m.logger.Warn("ISR change failed; retrying", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
+		o.logger.Warn("ISR change failed; retrying", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 		return false
 	}
 	return true

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -144,7 +146,7 @@ func TestARefusalThatMeansOldMetadataWaitsForTheMetadata(t *testing.T) {
 
 // After a rejection, the next fetch can propose again with the same epochs.
 func TestAProposalRightAfterARejectionStaysQueued(t *testing.T) {
-	o, b := newProposer(newTestManager(t).Manager), newTestReplica(t)
+	o, b := newProposer(controllerLink{}, nil, nil, hclog.NewNullLogger()), newTestReplica(t)
 	b.lead(5, 1)
 	q := queuedProposal{b.Partition, isrProposal{leaderEpoch: 5}}
 	newView := b.newView
@@ -159,7 +161,7 @@ func TestAProposalRightAfterARejectionStaysQueued(t *testing.T) {
 }
 
 func TestALateProposalDoesNotReplaceANewerOne(t *testing.T) {
-	o, p := newProposer(nil), newTestReplica(t).Partition
+	o, p := newProposer(controllerLink{}, nil, nil, nil), newTestReplica(t).Partition
 	o.propose(p, isrProposal{partitionEpoch: 6})
 	o.propose(p, isrProposal{partitionEpoch: 5})
 	if got := o.queue[p.id].proposal.partitionEpoch; got != 6 {

@@ -8,7 +8,7 @@ import (
 
 // ListOffset looks up an offset by timestamp in a partition that this broker leads, or for q.Debug in any replica.
 func (m *Manager) ListOffset(id fsm.PartitionID, q ListOffsetQuery) (ListOffsetResult, error) {
-	p, err := m.requested(id)
+	p, err := m.contacts.requested(id)
 	if err != nil {
 		return ListOffsetResult{}, err
 	}
@@ -18,7 +18,7 @@ func (m *Manager) ListOffset(id fsm.PartitionID, q ListOffsetQuery) (ListOffsetR
 // EpochEnd returns the offset at which a leader epoch ended (Kafka's OffsetForLeaderEpoch). Consumers use it to detect
 // a truncated log (KIP-320).
 func (m *Manager) EpochEnd(id fsm.PartitionID, currentLeaderEpoch, epoch int32) (EpochEnd, error) {
-	p, err := m.requested(id)
+	p, err := m.contacts.requested(id)
 	if err != nil {
 		return EpochEnd{Epoch: noEpoch, EndOffset: -1}, err
 	}

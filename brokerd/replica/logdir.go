@@ -37,7 +37,7 @@ type Held struct {
 // that is nil.
 func (m *Manager) LogDirs(wanted func(topic string, partition int32) bool) []LogDir {
 	held := map[*directory][]*Partition{}
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		if wanted == nil || wanted(p.topic, p.id.Partition) {
 			held[p.dir] = append(held[p.dir], p)
 		}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/internal/sleep"
 )
 
@@ -39,7 +41,7 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 		case <-lag.C:
 			m.shrinkAll()
 		case <-checkpoint.C:
-			m.logIfError("cannot write the high watermark checkpoint", m.checkpoint())
+			logIfError(m.logger, "cannot write the high watermark checkpoint", m.checkpoint())
 			if len(m.GivenUp()) > 0 {
 				m.listGivenUp()
 			}
@@ -61,20 +63,12 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 	}
 }
 
-// mayDelete reports whether retention, compaction and the purge of strays may run (I22). A restore stops them as soon
-// as Apply starts. A confirmation counts only when Apply has finished. Until then the strays have their old ages, and
-// the partitions may have the restored retention.ms that the operator corrected before confirming.
-func (m *Manager) mayDelete() bool {
-	applied, latest := m.applied.Load(), m.image.Load()
-	return applied != nil && applied.Confirmed() && latest.Confirmed() && applied.Lineage().ID == latest.Lineage().ID && m.cfg.Trusted()
-}
-
 // purge deletes strays, and requests a new inventory report if any were deleted.
 func (m *Manager) purge() {
 	m.recordLosses()
 	defer m.listGivenUp()
 	before := m.generation(0)
-	m.logIfError("cannot delete stray replicas", m.purgeStrays(time.Now()))
+	logIfError(m.logger, "cannot delete stray replicas", m.purgeStrays(time.Now()))
 	if m.generation(0) != before {
 		m.cfg.InventoryChanged()
 	}
@@ -107,9 +101,10 @@ func signal(wake chan<- struct{}) {
 	}
 }
 
-func (m *Manager) logIfError(what string, err error) {
+// logIfError only logs. A storage error has already taken its directory offline where it occurred.
+func logIfError(logger hclog.Logger, what string, err error) {
 	if err != nil {
-		m.logger.Error(what, "error", err)
+		logger.Error(what, "error", err)
 	}
 }
 
@@ -117,7 +112,7 @@ func (m *Manager) logIfError(what string, err error) {
 // request that could trigger the check.
 func (m *Manager) shrinkAll() {
 	offers := 0
-	for p := range sleep.Spread(m.openPartitions()) {
+	for p := range sleep.Spread(m.partitions.all()) {
 		proposal, ok := p.shrink()
 		switch {
 		case !ok:

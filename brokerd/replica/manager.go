@@ -3,9 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -139,11 +137,13 @@ func (c Config) withDefaults() Config {
 
 // Manager owns the replicas of this broker, like Kafka's ReplicaManager.
 type Manager struct {
-	cfg    Config
-	logger hclog.Logger
-	image  atomic.Pointer[fsm.Image]
-	// applied is the image that all roles reflect. During Apply, image is one delta ahead of it.
-	applied atomic.Pointer[fsm.Image]
+	cfg         Config
+	logger      hclog.Logger
+	images      *images
+	partitions  *partitionSet
+	contacts    *contacts
+	throttles   *throttles
+	fetchServer *fetchServer
 	// dirs lists the log directories. The slice does not change after Open.
 	dirs      []*directory
 	inventory inventoryTracker
@@ -152,14 +152,9 @@ type Manager struct {
 	proposer  *proposer
 	repairs   *repairs
 	counters  counters
-	contacts  contacts
 	removals  removals
 	// transacting has the led partitions that may have open transactions as its keys.
 	transacting sync.Map
-	// sending and receiving throttle replication as leader and as follower.
-	sending, receiving throttle
-	// copiesOut and copiesIn pace the new replicas of reassignments, as leader and as follower.
-	copiesOut, copiesIn *pacer
 	// broken queues failed directories for watchDirectories, which forwards them to failures once their replicas are
 	// stopped. Both channels have one slot for each directory.
 	broken   <-chan *directory
@@ -168,8 +163,6 @@ type Manager struct {
 	purgeWake chan struct{}
 	// spaceChanges is space.changes of all directories.
 	spaceChanges atomic.Int64
-	// lastSettings is the latest result of settingsOf.
-	lastSettings atomic.Pointer[topicSettings]
 	// givenUp is the result of GivenUp. runMaintenance replaces it.
 	givenUp atomic.Pointer[[]stray.Tail]
 
@@ -194,19 +187,10 @@ type Manager struct {
 	notifiedGeneration uint64
 	openRetries        openRetries
 
-	mu sync.RWMutex
-	// mu guards the following.
-	partitions map[fsm.PartitionID]*Partition
-	// listed has the values of partitions in the order in which they were opened. If it is longer, it also has removed
-	// ones. Its elements are never overwritten, so openPartitions can share it.
-	listed []*Partition
-	// unopened holds the error of each assigned replica that could not be opened.
-	unopened map[fsm.PartitionID]error
-	// sessions lists the open fetch sessions of each follower.
-	sessions map[int32][]*FetchSession
+	// mu guards losses and directory.replicas.
+	mu sync.Mutex
 	// losses waits for recordLosses. A partition adds at most one while its log is open.
 	losses []loss
-	closed bool
 }
 
 // Open prepares the log directories and starts the manager's goroutines. Logs are opened by the first Apply. Open
@@ -215,12 +199,15 @@ func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
-		largeTails: make(chan func(context.Context)), copiesOut: newPacer(), copiesIn: newPacer(),
-		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32][]*FetchSession{},
+		largeTails: make(chan func(context.Context)),
+		partitions: newPartitionSet(), images: &images{trusted: cfg.Trusted, static: cfg.Static, lagMax: cfg.LagMax},
 		repairs: &repairs{
 			wake: make(chan struct{}, 1), unchecked: make(chan uncheckedRegion, uncheckedMax),
 			due: map[fsm.PartitionID]offsetRange{}, copying: map[fsm.PartitionID]int64{},
 		},
+	}
+	m.contacts = &contacts{
+		self: cfg.NodeID, fetchWaitMax: cfg.FetchWaitMax, images: m.images, partitions: m.partitions, logger: m.logger,
 	}
 	m.cfg.Log.Suspect = m.repairs.suspect
 	if err := m.openDirectories(); err != nil {
@@ -229,14 +216,13 @@ func Open(cfg Config) (*Manager, error) {
 	m.checkpointed = m.checkpointedHighs()
 	ctx, stop := context.WithCancel(context.Background())
 	m.stop = stop
-	m.fetchers = newFetchers(ctx, m)
-	m.proposer = newProposer(m)
+	m.assembleReplication(ctx)
 	m.running.Go(func() { m.proposer.run(ctx) })
 	m.running.Go(func() { m.runMaintenance(ctx) })
 	m.running.Go(func() { m.runRepairs(ctx) })
 	m.running.Go(func() { m.cleanLogs(ctx) })
 	m.running.Go(func() { m.copyLargeTails(ctx) })
-	m.running.Go(func() { m.watchIsolation(ctx) })
+	m.running.Go(func() { m.contacts.watchIsolation(ctx) })
 	m.running.Go(func() { m.watchDirectories(ctx) })
 	for _, d := range m.online() {
 		m.running.Go(func() { d.watchSpace(ctx) })
@@ -245,20 +231,33 @@ func Open(cfg Config) (*Manager, error) {
 	return m, nil
 }
 
+// assembleReplication creates the parts that move records between brokers. The fetchers run until ctx ends.
+func (m *Manager) assembleReplication(ctx context.Context) {
+	cfg := &m.cfg
+	m.proposer = newProposer(controllerLink{cfg.NodeID, cfg.BrokerEpoch, cfg.Alter}, m.images, &m.counters, m.logger)
+	m.throttles = &throttles{self: cfg.NodeID, images: m.images, copiesOut: newPacer(), copiesIn: newPacer()}
+	m.fetchServer = &fetchServer{
+		lagMax: cfg.LagMax, fetchWaitMax: cfg.FetchWaitMax, sessions: map[int32][]*FetchSession{},
+		images: m.images, partitions: m.partitions, contacts: m.contacts, throttles: m.throttles, proposer: m.proposer,
+	}
+	m.fetchers = newFetchers(ctx, &fetcherConfig{
+		self: cfg.NodeID, brokerEpoch: cfg.BrokerEpoch, listener: cfg.Listener, dial: cfg.Dial, security: cfg.Security,
+		waitMax: cfg.FetchWaitMax, memory: cfg.FetchMemory, fetchWait: m.contacts.fetchWait,
+		oneDirectory: len(m.dirs) == 1, spaceChanges: &m.spaceChanges, purgeSoon: m.purgeSoon,
+		images: m.images, partitions: m.partitions, throttles: m.throttles, counters: &m.counters, logger: m.logger,
+	})
+}
+
 // Close stops replication, writes the high watermarks and closes all logs. Logs in online directories are marked clean,
 // so the next start need not scan them.
 //
 // The goroutines stop first, so that no fetcher writes to a closing log and the checkpoint has a single writer.
 func (m *Manager) Close() error {
-	m.mu.Lock()
-	if m.closed {
-		m.mu.Unlock()
+	if !m.partitions.markClosed() {
 		return nil
 	}
-	m.closed = true
-	m.mu.Unlock()
 	m.stopGoroutines()
-	held := m.openPartitions()
+	held := m.partitions.all()
 	err := m.checkpoint()
 	return errors.Join(err, closeAll(held), m.closeJournals())
 }
@@ -291,9 +290,7 @@ func closeAll(held []*Partition) error {
 
 // Abandon stops the manager's goroutines without writing anything. Tests use it to simulate a crash.
 func (m *Manager) Abandon() {
-	m.mu.Lock()
-	m.closed = true
-	m.mu.Unlock()
+	m.partitions.markClosed()
 	m.stopGoroutines()
 }
 
@@ -305,44 +302,3 @@ func (m *Manager) stopGoroutines() {
 		d.committer.stop()
 	}
 }
-
-// openPartitions returns the open partitions, so that callers can iterate without holding mu. They must not change the list.
-func (m *Manager) openPartitions() []*Partition {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if len(m.listed) > len(m.partitions) {
-		m.listed = slices.DeleteFunc(slices.Clone(m.listed), func(p *Partition) bool { return m.partitions[p.id] != p })
-	}
-	return slices.Clip(m.listed)
-}
-
-// partition returns an open partition, or the reason why this broker cannot serve it.
-func (m *Manager) partition(id fsm.PartitionID) (*Partition, error) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	switch p, ok := m.partitions[id]; {
-	case ok:
-		return p, nil
-	case m.closed:
-		return nil, ErrClosed
-	case m.unopened[id] != nil:
-		return nil, m.unopened[id]
-	default:
-		return nil, fmt.Errorf("%s-%d: %w", id.Topic, id.Partition, ErrUnknownPartition)
-	}
-}
-
-// newView captures the current time and metadata for the leader's decisions.
-func (m *Manager) newView(s topicconfig.Settings) view {
-	img := m.image.Load()
-	return view{now: time.Now(), lag: m.cfg.LagMax, minISR: int(s.MinInSyncReplicas), member: func(id int32) (int64, bool) {
-		b, ok := img.Broker(id)
-		if !ok {
-			return noEpoch, false
-		}
-		return b.Epoch, b.Active()
-	}}
-}
-
-// logError only logs. A storage error has already taken its directory offline where it occurred.
-func (m *Manager) logError(what string, err error) { m.logger.Error(what, "error", err) }

@@ -255,7 +255,7 @@ func TestAReassignedReplicaIsRestoredFromItsStray(t *testing.T) {
 	if in, away := s.files("partitions"), s.files("stray"); len(in) != 1 || len(away) != 0 {
 		t.Fatalf("partitions %v, stray %v", in, away)
 	}
-	p, err := s.partition(id)
+	p, err := s.partitions.get(id)
 	if err != nil || p.log.EndOffset() != 3 {
 		t.Fatalf("log ends at %d, %v", p.log.EndOffset(), err)
 	}

@@ -54,7 +54,7 @@ func (m *Manager) purgeMoved(d *directory, now time.Time) (deleted bool, err err
 		switch age := now.Sub(s.at); {
 		case age > m.cfg.StrayAge:
 			d.moved.Delete(name)
-		case needsRelief && age >= movedAgeMin && m.mayDelete() && s.isSpare(m.image.Load(), name.ID):
+		case needsRelief && age >= movedAgeMin && m.images.mayDelete() && s.isSpare(m.images.latest.Load(), name.ID):
 			d.moved.Delete(name)
 			end := m.removals.begin()
 			failed := d.strays.Discard(name, "the partition has moved, and the disk is 80 % full")
@@ -71,7 +71,7 @@ func (m *Manager) purgeMoved(d *directory, now time.Time) (deleted bool, err err
 func (m *Manager) relieveDisks(now time.Time) {
 	for _, d := range m.online() {
 		deleted, err := m.purgeMoved(d, now)
-		if m.logIfError("cannot delete the stray of a moved replica", err); deleted {
+		if logIfError(m.logger, "cannot delete the stray of a moved replica", err); deleted {
 			m.cfg.InventoryChanged()
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
 )
 
@@ -60,7 +59,7 @@ func (m *Manager) checkPaths() {
 func (m *Manager) takeOffline(d *directory) {
 	m.logger.Error("log directory failed; its replicas are offline", "dir", d.Path, "directory_id", d.ID, "error", d.err())
 	var lost []*Partition
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		if p.dir == d {
 			lost = append(lost, p)
 			m.fetchers.release(p.id)
@@ -91,17 +90,6 @@ func (m *Manager) Directories() []DirectoryFailure {
 	list := make([]DirectoryFailure, 0, len(m.dirs))
 	for _, d := range m.dirs {
 		list = append(list, DirectoryFailure{Directory: d.Directory, Err: d.err()})
-	}
-	return list
-}
-
-// unopenedIDs returns the assigned replicas that could not be opened.
-func (m *Manager) unopenedIDs() []fsm.PartitionID {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	list := make([]fsm.PartitionID, 0, len(m.unopened))
-	for id := range m.unopened {
-		list = append(list, id)
 	}
 	return list
 }

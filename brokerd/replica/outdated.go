@@ -12,25 +12,27 @@ import (
 func (m *Manager) MarkOutdated(until int64) { m.contacts.outdatedUntil.Store(until) }
 
 // Outdated reports whether the broker has yet to apply the offset of MarkOutdated.
-func (m *Manager) Outdated() bool {
-	img := m.applied.Load()
-	return img != nil && img.AppliedOffset() < m.contacts.outdatedUntil.Load()
+func (m *Manager) Outdated() bool { return m.contacts.outdated() }
+
+func (c *contacts) outdated() bool {
+	img := c.images.applied.Load()
+	return img != nil && img.AppliedOffset() < c.outdatedUntil.Load()
 }
 
 // roleOutdated reports whether a partition may have a leader that this broker cannot see. It takes no lock, because a
 // hung append holds the partition's.
-func (m *Manager) roleOutdated(id fsm.PartitionID) bool {
-	if !m.Outdated() {
+func (c *contacts) roleOutdated(id fsm.PartitionID) bool {
+	if !c.outdated() {
 		return false
 	}
-	p, _ := m.applied.Load().Partition(id)
+	p, _ := c.images.applied.Load().Partition(id)
 	return len(p.Replicas) != 1
 }
 
 // requested returns the partition that a request names.
-func (m *Manager) requested(id fsm.PartitionID) (*Partition, error) {
-	if m.roleOutdated(id) {
-		return nil, fmt.Errorf("a disk of broker %d hangs, so it cannot follow leader changes: %w", m.cfg.NodeID, ErrNotLeaderOrFollower)
+func (c *contacts) requested(id fsm.PartitionID) (*Partition, error) {
+	if c.roleOutdated(id) {
+		return nil, fmt.Errorf("a disk of broker %d hangs, so it cannot follow leader changes: %w", c.self, ErrNotLeaderOrFollower)
 	}
-	return m.partition(id)
+	return c.partitions.get(id)
 }

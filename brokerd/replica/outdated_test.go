@@ -9,7 +9,7 @@ import (
 func TestAnOutdatedBrokerRefusesClientsWithoutWaitingForItsDisk(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
 		p, shared, single := s.p, s.p.id, s.create(20)
-		s.MarkOutdated(s.applied.Load().NextOffset())
+		s.MarkOutdated(s.images.applied.Load().NextOffset())
 		synctest.Wait()
 		p.mu.Lock() // as a hung append does
 		_, err := s.Append(shared, nil, AppendOptions{LeaderEpoch: noEpoch})

@@ -67,7 +67,7 @@ func (l *LastRegions) Verify() {
 func (m *Manager) verifyUnchecked() {
 	for bytes := 0; bytes < uncheckedRoundBytes && len(m.repairs.unchecked) > 0; signal(m.repairs.wake) {
 		r := <-m.repairs.unchecked
-		if p, err := m.partition(r.id); err == nil && !p.offline() {
+		if p, err := m.partitions.get(r.id); err == nil && !p.offline() {
 			m.verify(p, r.offsetRange)
 			bytes += r.bytes
 		}

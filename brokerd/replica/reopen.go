@@ -59,7 +59,7 @@ func (m *Manager) Reopen() {
 	if len(m.openRetries.ids) == 0 || time.Since(m.openRetries.tried) < reopenInterval {
 		return
 	}
-	img, ids := m.applied.Load(), m.openRetries.ids
+	img, ids := m.images.applied.Load(), m.openRetries.ids
 	m.openRetries = openRetries{tried: time.Now()}
 	for i, id := range ids {
 		if len(m.openRetries.ids) > 0 { // the last attempt failed too, so postpone the others, and try them first
@@ -77,7 +77,7 @@ func (m *Manager) Reopen() {
 func (m *Manager) reopen(id fsm.PartitionID, img *fsm.Image) {
 	topic, known := img.Topic(id.Topic)
 	p, exists := img.Partition(id)
-	if _, err := m.partition(id); err == nil || !known || !exists || !slices.Contains(p.Replicas, m.cfg.NodeID) {
+	if _, err := m.partitions.get(id); err == nil || !known || !exists || !slices.Contains(p.Replicas, m.cfg.NodeID) {
 		return
 	}
 	c := fsm.LocalPartition{Topic: id.Topic, Name: topic.Name(), Partition: id.Partition, Old: &p, New: &p, NewLeaderEpoch: true}

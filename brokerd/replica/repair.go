@@ -98,9 +98,9 @@ func (m *Manager) runRepairs(ctx context.Context) {
 
 // examine is one round for one replica. It returns a report if the controller can act on it.
 func (m *Manager) examine(id fsm.PartitionID, suspect offsetRange) *controllerv1.DamagedReplica {
-	img := m.image.Load()
+	img := m.images.latest.Load()
 	part, _ := img.Partition(id)
-	p, err := m.partition(id)
+	p, err := m.partitions.get(id)
 	if errors.Is(err, ErrUnknownPartition) && slices.Contains(part.Replicas, m.cfg.NodeID) {
 		m.repairs.add(id, suspect) // it is being opened
 	}
@@ -163,7 +163,7 @@ func (p *Partition) successors() []int32 {
 
 // mayRepair reports whether the metadata allows the repair of this broker's replica (I22).
 func (m *Manager) mayRepair(img *fsm.Image, topic string, part *fsm.Partition) bool {
-	return img.Confirmed() && m.cfg.Trusted() && part.MayRepair(m.cfg.NodeID, int(m.settingsOf(img, topic).MinInSyncReplicas))
+	return img.Confirmed() && m.cfg.Trusted() && part.MayRepair(m.cfg.NodeID, int(m.images.settingsOf(img, topic).MinInSyncReplicas))
 }
 
 // hasRoom reports whether a second copy of a log fits into d, beside the copies that are under way. A repair that filled the
@@ -205,7 +205,7 @@ func (m *Manager) openFollower(c fsm.LocalPartition, img *fsm.Image) (*Partition
 		return p, err
 	}
 	if err := m.maybeReplace(c, img, d); err != nil {
-		m.logError("cannot replace a damaged log", fmt.Errorf("%s-%d: %w", c.Name, c.Partition, err))
+		m.logger.Error("cannot replace a damaged log", "error", fmt.Errorf("%s-%d: %w", c.Name, c.Partition, err))
 		m.repairs.mu.Lock()
 		m.repairs.notBefore = time.Now().Add(repairPause)
 		m.repairs.mu.Unlock()
@@ -263,8 +263,8 @@ func (m *Manager) trackRepair(p *Partition, part *fsm.Partition) {
 
 // awaitsCopy is stray.Policy.AwaitsCopy. It uses the newest image, because an older one can show the old log in the ISR.
 func (m *Manager) awaitsCopy(id fsm.PartitionID) (bool, error) {
-	part, _ := m.image.Load().Partition(id)
-	p, err := m.partition(id)
+	part, _ := m.images.latest.Load().Partition(id)
+	p, err := m.partitions.get(id)
 	if err != nil || p.offline() || p.damaged() != nil || part.Recovering || !slices.Contains(part.ISR, m.cfg.NodeID) {
 		return slices.Contains(part.Replicas, m.cfg.NodeID), nil
 	}

@@ -20,10 +20,10 @@ func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
 	// Even if img is confirmed, a directory may have missed that: it was offline, or the broker crashed or was down.
 	m.unconfirmed = len(img.Lineage().Ancestors) > 0
 	m.inventory.begin(movedSince(past, img, m.cfg.NodeID))
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		m.fetchers.release(p.id)
 		p.resetEpochs()
-		p.configure(m.settingsOf(img, p.topic))
+		p.configure(m.images.settingsOf(img, p.topic))
 	}
 	return past
 }
@@ -79,7 +79,7 @@ func (m *Manager) watchConfirmation(img *fsm.Image) {
 	for _, d := range m.online() {
 		err := d.strays.ResetAges(img.Lineage().ID, time.Now())
 		d.staleAges.Store(err != nil)
-		m.logIfError("cannot restart the retention time of stray replicas; they do not expire until the broker restarts", err)
+		logIfError(m.logger, "cannot restart the retention time of stray replicas; they do not expire until the broker restarts", err)
 	}
 }
 

@@ -75,7 +75,7 @@ func TestNoRoleOutlivesItsLineage(t *testing.T) {
 	id := s.create(1)
 	saved := s.restoredImage()
 	s.append(id)
-	p, err := s.partition(id)
+	p, err := s.partitions.get(id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,7 +332,7 @@ func TestNothingIsPurgedWhileAConfirmationIsApplied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.image.Store(confirmed)
+	s.images.latest.Store(confirmed)
 	if err := s.purgeStrays(time.Now().Add(100 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
 		t.Fatalf("purged before the ages were reset: %v", err)
 	}

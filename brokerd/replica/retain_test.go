@@ -8,7 +8,7 @@ import (
 
 func TestRetentionWaitsForTrustedMetadata(t *testing.T) {
 	s := newTestManager(t)
-	p, err := s.partition(s.create(1))
+	p, err := s.partitions.get(s.create(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestAnEmptyCleanupPolicyKeepsAllRecords(t *testing.T) {
 // checkNothingExpires checks that a partition with committed records still has all of them after a year.
 func (s *testManager) checkNothingExpires(id fsm.PartitionID) {
 	s.t.Helper()
-	p, err := s.partition(id)
+	p, err := s.partitions.get(id)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -15,9 +15,9 @@ func (m *Manager) retainAll(now time.Time) {
 
 // retainWhere applies retention to the selected partitions.
 func (m *Manager) retainWhere(now time.Time, selected func(*Partition) bool) {
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		if selected(p) {
-			m.logIfError("cannot delete expired segments", p.retain(now, m.mayDelete()))
+			logIfError(m.logger, "cannot delete expired segments", p.retain(now, m.images.mayDelete()))
 		}
 	}
 }
@@ -26,8 +26,8 @@ func (m *Manager) retainWhere(now time.Time, selected func(*Partition) bool) {
 // fetch. It relies on the checkpointed high watermarks.
 func (m *Manager) retainAtStart(img *fsm.Image) {
 	now, trusted := time.Now(), img.Confirmed() && m.cfg.Trusted()
-	forEachParallel(openersMax, [][]*Partition{m.openPartitions()}, func(p *Partition) {
-		m.logIfError("cannot delete expired segments", p.retain(now, trusted))
+	forEachParallel(openersMax, [][]*Partition{m.partitions.all()}, func(p *Partition) {
+		logIfError(m.logger, "cannot delete expired segments", p.retain(now, trusted))
 	})
 	for _, d := range m.online() {
 		d.measure()

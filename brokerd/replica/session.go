@@ -25,7 +25,7 @@ const unsent int64 = -1
 //
 // Only one goroutine at a time may use a session.
 type session struct {
-	m *Manager
+	server *fetchServer
 	// consumer is true for a ConsumerSession.
 	consumer bool
 	waiter   *waiter
@@ -60,8 +60,8 @@ type sessionEntry struct {
 	removed          bool
 }
 
-func (m *Manager) newSession() session {
-	return session{m: m, waiter: newWaiter(), entries: map[fsm.PartitionID]*sessionEntry{}}
+func (fs *fetchServer) newSession() session {
+	return session{server: fs, waiter: newWaiter(), entries: map[fsm.PartitionID]*sessionEntry{}}
 }
 
 // Forget removes a partition from the session.
@@ -87,7 +87,7 @@ func (s *session) setPosition(f FetchPartition) {
 		s.entries[f.ID] = e
 	}
 	e.position = f
-	if p, err := s.m.requested(f.ID); err == nil { // otherwise the read returns the error
+	if p, err := s.server.contacts.requested(f.ID); err == nil { // otherwise the read returns the error
 		e.watch(p)
 	}
 	s.activate(e)
@@ -122,7 +122,7 @@ func (s *session) readActive(req FetchRequest, first bool) readPass {
 		s.positions = append(s.positions, e.position)
 	}
 	req.Partitions = s.positions
-	pass := s.m.readAll(req, first)
+	pass := s.server.readAll(req, first)
 	n := 0
 	for i, e := range s.active {
 		res := &pass.results[i]

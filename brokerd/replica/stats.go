@@ -117,7 +117,7 @@ func (m *Manager) Stats() Stats {
 		Batches: c.batches.Load(), BytesIn: c.bytesIn.Load(), BytesCopied: c.bytesCopied.Load(),
 		AppendErrors: c.appendErrors.Load(), Truncations: c.truncations.Load(), FetchErrors: c.fetchFail.Load(),
 		ISRExpands: c.isrExpands.Load(), ISRShrinks: c.isrShrinks.Load(),
-		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(), Isolated: m.contacts.isolated.Load(),
+		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(), Isolated: m.contacts.isolatedLeaders.Load(),
 		Journal: c.journal(), LostMarkers: c.lostMarkers.Load(),
 	}
 	s.Flushes, s.FlushTime = c.flushes.load()
@@ -125,14 +125,14 @@ func (m *Manager) Stats() Stats {
 		s.OpenTransactions += open.Count
 		s.OldestTransaction = max(s.OldestTransaction, time.Since(open.Oldest.Started))
 	}
-	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.unopenedIDs())
+	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.partitions.unopenedIDs())
 	for _, f := range m.FetchFailures() {
 		s.FetchFailing += f.Partitions
 	}
 	s.GivenUp, s.Repairs = len(m.GivenUp()), c.repairs.Load()
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		s.Partitions++
-		p.count(&s, m.image.Load())
+		p.count(&s, m.images.latest.Load())
 	}
 	return s
 }

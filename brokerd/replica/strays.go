@@ -27,22 +27,16 @@ func (m *Manager) closeReplica(id fsm.PartitionID) *Partition {
 	m.repairs.endCopy(id)
 	m.inventory.savedLate(id, false)
 	m.misplaced.forget(id)
-	m.mu.Lock()
-	p := m.partitions[id]
-	if p != nil {
-		p.dir.replicas--
-	}
-	delete(m.partitions, id)
-	delete(m.unopened, id)
-	m.mu.Unlock()
+	p := m.partitions.remove(id)
 	if p == nil {
 		return nil
 	}
+	m.releaseDirectory(p.dir)
 	if !p.offline() { // it would wait for a sync that may never return
 		p.log.KeepLatestEpoch()
 	}
 	if err := p.close(); err != nil && !errors.Is(err, partlog.ErrClosed) {
-		m.logError("cannot close the log of a removed replica", err)
+		m.logger.Error("cannot close the log of a removed replica", "error", err)
 	}
 	return p
 }
@@ -50,7 +44,7 @@ func (m *Manager) closeReplica(id fsm.PartitionID) *Partition {
 // removeUnassigned moves all local replicas that img does not assign to this broker to stray/. It runs after startup
 // and after a restore, because the first delta does not list removals.
 func (m *Manager) removeUnassigned(past, img *fsm.Image) {
-	for _, p := range m.openPartitions() {
+	for _, p := range m.partitions.all() {
 		if !isReplica(img, p.id, m.cfg.NodeID) {
 			m.removeReplica(p.id, past, img)
 		}
@@ -64,7 +58,7 @@ func (m *Manager) removeUnassigned(past, img *fsm.Image) {
 func (m *Manager) removeUnassignedIn(d *directory, past, img *fsm.Image) {
 	ids, err := d.strays.Partitions()
 	if err != nil {
-		m.logError("cannot list log directory", openFailed(d, err))
+		m.logger.Error("cannot list log directory", "error", openFailed(d, err))
 		return
 	}
 	var unassigned []fsm.PartitionID
@@ -95,7 +89,7 @@ func (m *Manager) recoverLog(d *directory, id fsm.PartitionID) {
 	if err == nil {
 		err = log.Close()
 	}
-	m.logIfError("cannot recover an unassigned replica; moving it to stray/ unchanged", err)
+	logIfError(m.logger, "cannot recover an unassigned replica; moving it to stray/ unchanged", err)
 }
 
 // moveToStray moves a closed log to stray/. If the directory is offline or the metadata failed validation (I22), the
@@ -117,11 +111,11 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 	if disk.IsFull(err) && img.Confirmed() && m.cfg.StrayFreeBytesMin >= 0 {
 		// The next purge would delete the stray anyway.
 		m.logger.Warn("deleting an unassigned replica", stray.DeletionFields(d.strays.PartitionDir(id), topic.Name, id, "the disk is too full to move it to stray/")...)
-		m.logIfError("cannot delete an unassigned replica", d.strays.Delete(id))
+		logIfError(m.logger, "cannot delete an unassigned replica", d.strays.Delete(id))
 		return
 	}
 	if err != nil {
-		m.logError("cannot move replica to stray/", err)
+		m.logger.Error("cannot move replica to stray/", "error", err)
 		return
 	}
 	m.noteMoved(d, id, past, img)
@@ -132,7 +126,7 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 // purgeStrays deletes expired strays, and newer ones if disk space is low. It deletes nothing while the metadata is
 // unconfirmed or invalid (I22).
 func (m *Manager) purgeStrays(now time.Time) error {
-	if !m.mayDelete() {
+	if !m.images.mayDelete() {
 		return nil
 	}
 	defer m.removals.begin()()

@@ -274,7 +274,7 @@ func (m *Manager) recordLosses() {
 	m.mu.Unlock()
 	for _, l := range losses {
 		_, err := stray.SaveTail(l.store.fs, l.store.dir, l.Tail, l.LeaderEpoch, func(io.Writer) error { return nil })
-		m.logIfError("cannot record the loss of records", err)
+		logIfError(m.logger, "cannot record the loss of records", err)
 	}
 }
 
@@ -284,7 +284,7 @@ func (m *Manager) listGivenUp() {
 	for _, d := range m.online() {
 		tails, err := d.strays.GivenUp()
 		if err != nil {
-			m.logError("cannot list the records that were given up", err)
+			m.logger.Error("cannot list the records that were given up", "error", err)
 			return
 		}
 		all = append(all, tails...)

@@ -83,15 +83,25 @@ func (t *throttle) record(bytes int, now time.Time) {
 	}
 }
 
-// readThrottles loads this broker's limits from the dynamic configs.
-func (m *Manager) readThrottles(img *fsm.Image) {
-	static := m.cfg.Static.On(m.cfg.NodeID)
-	m.sending.set(topicconfig.ServerNumber(img, static, topicconfig.LeaderThrottledRate))
-	m.receiving.set(topicconfig.ServerNumber(img, static, topicconfig.FollowerThrottledRate))
+// throttles holds this broker's limits on replication. Each limit has its own lock.
+type throttles struct {
+	self   int32
+	images *images
+	// sending and receiving throttle replication as leader and as follower.
+	sending, receiving throttle
+	// copiesOut and copiesIn pace the new replicas of reassignments, as leader and as follower.
+	copiesOut, copiesIn *pacer
+}
+
+// configure loads this broker's limits from the dynamic configs.
+func (t *throttles) configure(img *fsm.Image) {
+	static := t.images.static.On(t.self)
+	t.sending.set(topicconfig.ServerNumber(img, static, topicconfig.LeaderThrottledRate))
+	t.receiving.set(topicconfig.ServerNumber(img, static, topicconfig.FollowerThrottledRate))
 	rate := topicconfig.ServerNumber(img, static, topicconfig.ReassignmentRate)
 	places := int(topicconfig.ServerNumber(img, static, topicconfig.ReassignmentCopies))
-	m.copiesOut.set(rate, places)
-	m.copiesIn.set(rate, places)
+	t.copiesOut.set(rate, places)
+	t.copiesIn.set(rate, places)
 }
 
 // outsideISR reports whether a follower is outside the ISR. Only then may a limit apply: it would otherwise delay
@@ -118,73 +128,73 @@ func (p *Partition) limitsFor(follower int32) (listed, behind bool) {
 
 // readLimited is like Partition.read for a follower outside the ISR. A follower that must wait gets no records. Kafka's
 // throttle replaces the pacing of a copy, so that an operator can also raise the rate with it.
-func (m *Manager) readLimited(p *Partition, f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
+func (t *throttles) readLimited(p *Partition, f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
 	res, proposal := p.read(f, caller, readLimit{}) // records the position, which may end the pacing
 	if res.Err != nil || res.Diverging != nil {
 		return res, proposal
 	}
 	caller.firstPass = false
 	id, now := copyID{p.id, caller.replicaID}, time.Now()
-	registered, _ := m.image.Load().Partition(p.id)
+	registered, _ := t.images.latest.Load().Partition(p.id)
 	rank, isCopy := copyRank(registered, caller.replicaID)
 	switch listed, behind := p.limitsFor(caller.replicaID); {
-	case listed && m.sending.isSet():
-		if m.sending.delay(now) <= 0 {
+	case listed && t.sending.isSet():
+		if t.sending.delay(now) <= 0 {
 			res, _ = p.read(f, caller, limit)
-			m.sending.record(len(res.Records), now)
+			t.sending.record(len(res.Records), now)
 		}
 	case isCopy && behind:
-		if res.delay = m.copiesOut.delay(id, rank, now); res.delay <= 0 {
-			limit.bytes = min(limit.bytes, m.copiesOut.size(id, now))
+		if res.delay = t.copiesOut.delay(id, rank, now); res.delay <= 0 {
+			limit.bytes = min(limit.bytes, t.copiesOut.size(id, now))
 			res, _ = p.read(f, caller, limit)
-			m.copiesOut.record(id, transfer{bytes: len(res.Records), end: res.next, high: res.HighWatermark}, now)
+			t.copiesOut.record(id, transfer{bytes: len(res.Records), end: res.next, high: res.HighWatermark}, now)
 		}
 	default:
-		m.copiesOut.release(id)
+		t.copiesOut.release(id)
 		res, _ = p.read(f, caller, limit)
 	}
 	return res, proposal
 }
 
 // listedHere reports whether the local replica has a follower throttle, which replaces the pacing of a copy.
-func (m *Manager) listedHere(p *Partition) bool {
+func (t *throttles) listedHere(p *Partition) bool {
 	p.mu.Lock()
-	named := p.settings.FollowerThrottled.Has(p.id.Partition, m.cfg.NodeID)
+	named := p.settings.FollowerThrottled.Has(p.id.Partition, t.self)
 	p.mu.Unlock()
-	if !named || !m.receiving.isSet() {
+	if !named || !t.receiving.isSet() {
 		return false
 	}
-	registered, ok := m.image.Load().Partition(p.id)
-	return ok && !slices.Contains(registered.ISR, m.cfg.NodeID)
+	registered, ok := t.images.latest.Load().Partition(p.id)
+	return ok && !slices.Contains(registered.ISR, t.self)
 }
 
 // throttledHere reports whether that throttle applies now. As in Kafka, it ends beyond the leader's high watermark.
-func (m *Manager) throttledHere(p *Partition) bool {
+func (t *throttles) throttledHere(p *Partition) bool {
 	high := p.leaderHigh.Load()
-	return m.listedHere(p) && (high < 0 || p.log.EndOffset() <= high)
+	return t.listedHere(p) && (high < 0 || p.log.EndOffset() <= high)
 }
 
-// pacedHere reports whether the local replica is a copy that m.copiesIn limits, and returns its rank.
-func (m *Manager) pacedHere(p *Partition) (rank int, paced bool) {
-	registered, _ := m.image.Load().Partition(p.id)
-	rank, paced = copyRank(registered, m.cfg.NodeID)
-	return rank, paced && !m.listedHere(p)
+// pacedHere reports whether the local replica is a copy that copiesIn limits, and returns its rank.
+func (t *throttles) pacedHere(p *Partition) (rank int, paced bool) {
+	registered, _ := t.images.latest.Load().Partition(p.id)
+	rank, paced = copyRank(registered, t.self)
+	return rank, paced && !t.listedHere(p)
 }
 
 // limitReceiving returns how long the next fetch of a partition must wait. For a copy it also lowers the byte limit of
 // position, unless that is a signal to the leader.
 func (f *fetcher) limitReceiving(a *assignment, position *FetchPartition, now time.Time) time.Duration {
 	if f.lane == laneCopies && !a.caughtUp {
-		if rank, paced := f.m.pacedHere(a.p); paced {
-			id := copyID{a.p.id, f.m.cfg.NodeID}
-			wait := f.m.copiesIn.delay(id, rank, now)
+		if rank, paced := f.cfg.throttles.pacedHere(a.p); paced {
+			id := copyID{a.p.id, f.cfg.self}
+			wait := f.cfg.throttles.copiesIn.delay(id, rank, now)
 			if wait <= 0 && position.MaxBytes == fetchPartitionBytesMax {
-				position.MaxBytes = f.m.copiesIn.size(id, now)
+				position.MaxBytes = f.cfg.throttles.copiesIn.size(id, now)
 			}
 			return wait
 		}
 	}
-	if wait := f.m.receiving.delay(now); wait > 0 && f.m.throttledHere(a.p) {
+	if wait := f.cfg.throttles.receiving.delay(now); wait > 0 && f.cfg.throttles.throttledHere(a.p) {
 		return min(wait, throttlePoll)
 	}
 	return 0
@@ -196,18 +206,18 @@ func (f *fetcher) limitReceiving(a *assignment, position *FetchPartition, now ti
 // leader.advance. From then on a delay would stall the producers. The follower does not learn that offset, so it ends
 // the pacing a little earlier: at the previous high watermark, or one fetch before the current one.
 func (f *fetcher) recordReceived(item fetchItem, c fetchedData) {
-	if f.m.throttledHere(item.p) {
-		f.m.receiving.record(len(c.records), time.Now())
+	if f.cfg.throttles.throttledHere(item.p) {
+		f.cfg.throttles.receiving.record(len(c.records), time.Now())
 		return
 	}
 	if f.lane != laneCopies || item.caughtUp || c.high < 0 || c.outOfRange || c.diverging != nil {
 		return
 	}
-	id, end := copyID{item.p.id, f.m.cfg.NodeID}, item.p.log.EndOffset()
-	f.m.copiesIn.record(id, transfer{bytes: len(c.records), end: end, high: c.high}, time.Now())
+	id, end := copyID{item.p.id, f.cfg.self}, item.p.log.EndOffset()
+	f.cfg.throttles.copiesIn.record(id, transfer{bytes: len(c.records), end: end, high: c.high}, time.Now())
 	item.caughtUp = item.lastHigh > 0 && end >= item.lastHigh || c.high-end <= end-max(item.sent.Offset, c.logStart)
 	if item.lastHigh = c.high; item.caughtUp {
-		f.m.copiesIn.release(id)
+		f.cfg.throttles.copiesIn.release(id)
 	} else if len(c.records) > 0 {
 		item.p.log.StartWriteback()
 	}

@@ -76,17 +76,17 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	s.set(fsm.TopicResource("b"), "follower.replication.throttled.replicas", "0:1")
 	leader := int32(2)
 	s.change(id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{2}}, Leader: &leader})
-	p, err := s.partition(id)
+	p, err := s.partitions.get(id)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, now := newFetcher(s.Manager, 2), time.Now()
+	f, now := newFetcher(s.fetchers, 2), time.Now()
 	f.add(p, p.leaderEpoch)
 	if r := f.nextRound(now); len(r.items) != 1 {
 		t.Fatalf("%d partitions are due", len(r.items))
 	}
-	s.receiving.set(1000)
-	s.receiving.record(3000, now)
+	s.throttles.receiving.set(1000)
+	s.throttles.receiving.record(3000, now)
 	if r := f.nextRound(now); len(r.items) != 0 || r.next.Sub(now) != throttlePoll {
 		t.Errorf("%d partitions are due, the next after %s", len(r.items), r.next.Sub(now))
 	}

@@ -15,7 +15,7 @@ import (
 // Append returns partlog.ErrUnverified if the transaction has ended or the leader has changed in between, even if no
 // verification was needed. The caller then begins again.
 func (m *Manager) BeginVerification(id fsm.PartitionID, w partlog.TxnWrite) (partlog.Verification, error) {
-	p, err := m.requested(id)
+	p, err := m.contacts.requested(id)
 	if err != nil {
 		return partlog.Verification{}, err
 	}
@@ -40,7 +40,7 @@ func (p *Partition) beginVerification(w partlog.TxnWrite) (partlog.Verification,
 //
 // The marker counts only when AwaitReplicated has succeeded. That also holds for a Duplicate.
 func (m *Manager) AppendMarker(id fsm.PartitionID, marker recordbatch.Marker, o MarkerOptions) (Appended, error) {
-	p, err := m.requested(id)
+	p, err := m.contacts.requested(id)
 	if err != nil {
 		return Appended{}, err
 	}

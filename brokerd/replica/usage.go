@@ -28,7 +28,7 @@ type LogSize struct {
 // look full.
 func (m *Manager) Usage(sizes []LogSize) (dirs []*controllerv1.DirectoryUsage, _ []LogSize, ok bool) {
 	ended := m.removals.ended.Load()
-	for p := range sleep.Spread(m.openPartitions()) {
+	for p := range sleep.Spread(m.partitions.all()) {
 		if p.dir.err() == nil {
 			sizes = append(sizes, LogSize{p.id, p.log.SizeBytes()})
 		}
@@ -53,7 +53,7 @@ func (m *Manager) directoryUsage(d *directory) (*controllerv1.DirectoryUsage, er
 	if u.CapacityBytes = total; !d.space.rejected.Load() {
 		u.FreeBytes = free
 	}
-	if m.cfg.StrayFreeBytesMin >= 0 && m.mayDelete() {
+	if m.cfg.StrayFreeBytesMin >= 0 && m.images.mayDelete() {
 		u.ReclaimableBytes, err = d.strays.Bytes()
 	}
 	return u, err
