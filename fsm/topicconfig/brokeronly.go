@@ -48,6 +48,7 @@ var brokerOnly = []Key{
 	threads("num.recovery.threads.per.data.dir", "2"),
 	threads("num.replica.fetchers", "1"),
 	{
+		// With twice this default, the p99 latency of a producer on two cores often doubled.
 		Name: ReassignmentRate, Type: TypeLong, Default: "16777216",
 		Doc: "Maximum bytes per second that a broker sends to the new replicas of reassignments, and that it receives for its own. Records that are produced meanwhile do not count. Replicas with one of Kafka's replication throttles use that instead.",
 		min: 1 << 20, max: math.MaxInt64,

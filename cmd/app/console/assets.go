@@ -13,6 +13,7 @@ import (
 )
 
 // assetFiles are served below /assets/. Those in vendored/ are unchanged files of the npm packages htmx.org and uplot.
+// To update one, copy the file from `npm pack`, and change its name in the layout.
 //
 //go:embed assets
 var assetFiles embed.FS
