@@ -18,9 +18,9 @@ import (
 	"github.com/skiffmq/skiff/internal/sleep"
 )
 
-// The checkpoint file is described in docs/internals/formats/high-watermarks.md. It may be out of date after a crash. That is
-// safe, because followers truncate by leader epoch and not to the high watermark (KIP-101), and the first fetches raise
-// it again.
+// The checkpoint file is described in docs/internals/formats/broker-meta.md. It may be out of date after a crash. That
+// is safe, because followers truncate by leader epoch and not to the high watermark (KIP-101), and the first fetches
+// raise it again.
 const (
 	highWatermarksFile  = "high-watermarks"
 	highWatermarksMagic = "skiff-high-watermarks 1"
