@@ -30,3 +30,4 @@ contents:
   - {src: "${GENERATED}/completion.zsh", dst: /usr/share/zsh/vendor-completions/_skiff, packager: deb, expand: true, file_info: *readable}
   - {src: "${GENERATED}/completion.zsh", dst: /usr/share/zsh/site-functions/_skiff, packager: rpm, expand: true, file_info: *readable}
   - {src: ../LICENSE, dst: /usr/share/doc/skiff/copyright, file_info: *readable}
+  - {src: "${GENERATED}/THIRD_PARTY_LICENSES", dst: /usr/share/doc/skiff/, expand: true, file_info: *readable}

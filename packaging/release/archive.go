@@ -87,7 +87,11 @@ func (r *release) writeArchive(system, arch string) error {
 	if err != nil {
 		return err
 	}
-	data, err := r.tarGzip([]entry{{name: "skiff", mode: 0o755, source: binary}, {name: "LICENSE", mode: 0o644, source: "../LICENSE"}})
+	data, err := r.tarGzip([]entry{
+		{name: "skiff", mode: 0o755, source: binary},
+		{name: "LICENSE", mode: 0o644, source: "../LICENSE"},
+		r.licencesIn(""),
+	})
 	if err != nil {
 		return err
 	}

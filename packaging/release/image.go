@@ -18,12 +18,10 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-const (
-	// imageName starts with localhost, so that an engine never pulls an unrelated "skiff" from a public registry.
-	imageName = "localhost/skiff:latest"
-	// imageUID is the user id of the image, the same as in Apache's and Confluent's.
-	imageUID = 1000
-)
+// imageUID is the user id of the image, the same as in Apache's and Confluent's.
+const imageUID = 1000
+
+func (r *release) imageName() string { return r.repository + ":" + r.tag }
 
 func (r *release) imageConfig() v1.Config {
 	return v1.Config{
@@ -49,7 +47,7 @@ func (r *release) imageConfig() v1.Config {
 
 // image returns the single-layer image of an architecture.
 func (r *release) image(arch string) (v1.Image, error) {
-	entries := imageFiles()
+	entries := append(imageFiles(), r.licencesIn("usr/share/doc/skiff/"))
 	for _, p := range debianPackages {
 		files, err := p.entries(arch)
 		if err != nil {
@@ -80,7 +78,7 @@ func (r *release) image(arch string) (v1.Image, error) {
 }
 
 // writeImage writes an OCI archive with all architectures. Docker's classic image store reads only manifest.json, which allows
-// one architecture per tag, so there the arm64 image has the tag latest-arm64.
+// one architecture per tag, so there the tag of the arm64 image ends with -arm64.
 func (r *release) writeImage() error {
 	var index v1.ImageIndex = empty.Index
 	var classic tarball.Manifest
@@ -94,7 +92,7 @@ func (r *release) writeImage() error {
 		if err != nil {
 			return err
 		}
-		tag := imageName
+		tag := r.imageName()
 		if arch != "amd64" {
 			tag += "-" + arch
 		}
@@ -120,7 +118,7 @@ func (r *release) writeImage() error {
 // layoutEntries writes an OCI image layout to the work directory and lists its files.
 func (r *release) layoutEntries(index v1.ImageIndex) ([]entry, error) {
 	dir := filepath.Join(r.work, "oci")
-	names := map[string]string{"org.opencontainers.image.ref.name": imageName, "io.containerd.image.name": imageName}
+	names := map[string]string{"org.opencontainers.image.ref.name": r.imageName(), "io.containerd.image.name": r.imageName()}
 	if _, err := layout.Write(dir, mutate.AppendManifests(empty.Index, mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: names}})); err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-// Command release builds the binaries, packages, container image, SBOMs and checksums of a release.
+// Command release builds the binaries, packages, image, chart, licences, SBOMs and checksums of a release.
 //
 // It runs in the packaging directory: see `make release` and `make image`. The output depends only on the source, the flags and the
 // Go version.
@@ -19,11 +19,16 @@ import (
 	"time"
 )
 
-var architectures = []string{"amd64", "arm64"}
+var (
+	systems       = []string{"linux", "darwin"}
+	architectures = []string{"amd64", "arm64"}
+)
 
 // release holds the inputs of a build.
 type release struct {
 	version string
+	// repository and tag name the image. The chart uses them as its defaults.
+	repository, tag string
 	// time is the commit time. It replaces the clock in every file.
 	time time.Time
 	// dist receives the results, and work holds intermediate files.
@@ -37,10 +42,15 @@ func main() {
 	describe := flag.String("version", "", "output of git describe")
 	epoch := flag.Int64("time", 0, "commit time in Unix seconds")
 	dist := flag.String("dist", "../dist", "output directory")
-	imageOnly := flag.Bool("image", false, "build only the container image")
+	imageOnly := flag.Bool("image", false, "build only the container image, with the tag latest")
+	// With localhost, an engine never pulls an unrelated "skiff" from a public registry.
+	repository := flag.String("repository", "localhost/skiff", "name of the image, without a tag")
 	flag.Parse()
-	r := &release{time: time.Unix(*epoch, 0).UTC(), dist: *dist}
+	r := &release{time: time.Unix(*epoch, 0).UTC(), dist: *dist, repository: *repository, tag: "latest"}
 	r.version = semanticVersion(*describe, r.time)
+	if !*imageOnly {
+		r.tag = r.version
+	}
 	if err := r.build(*imageOnly); err != nil {
 		log.Fatalf("release: %v", err)
 	}
@@ -62,14 +72,17 @@ func (r *release) build(imageOnly bool) (err error) {
 	if err := os.MkdirAll(r.dist, 0o755); err != nil {
 		return err
 	}
+	if err := r.collectLicences(); err != nil {
+		return fmt.Errorf("collect the licences: %w", err)
+	}
 	if err := r.writeImage(); err != nil || imageOnly {
 		return err
 	}
-	if err := errors.Join(r.writeImageSBOM(), r.generateDocs()); err != nil {
+	if err := errors.Join(r.writeImageSBOM(), r.generateDocs(), r.writeChart(), r.writeLicences()); err != nil {
 		return err
 	}
 	for _, arch := range architectures {
-		for _, system := range []string{"linux", "darwin"} {
+		for _, system := range systems {
 			if err := r.writeArchive(system, arch); err != nil {
 				return err
 			}
@@ -91,14 +104,20 @@ func (r *release) binary(system, arch string) (string, error) {
 		return path, nil
 	}
 	log.Printf("compiling for %s/%s", system, arch)
-	cmd := exec.Command("go", "build", "-C", "..", "-trimpath", "-buildvcs=false", "-o", path,
+	cmd := goCommand(system, arch, "build", "-trimpath", "-buildvcs=false", "-o", path,
 		"-ldflags", "-s -w -X github.com/skiffmq/skiff/cmd/app/node/daemon.release="+r.version, "./cmd/skiff")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOAMD64=v1", "GOARM64=v8.0", "GOOS="+system, "GOARCH="+arch)
-	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("compile for %s/%s: %w", system, arch, err)
 	}
 	return path, nil
+}
+
+// goCommand returns a go command for Skiff's module and a platform. Local settings of Go do not change its result.
+func goCommand(system, arch string, args ...string) *exec.Cmd {
+	cmd := exec.Command("go", args...)
+	cmd.Dir, cmd.Stderr = "..", os.Stderr
+	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOAMD64=v1", "GOARM64=v8.0", "GOOS="+system, "GOARCH="+arch)
+	return cmd
 }
 
 // write stores a result and records its checksum.

@@ -80,7 +80,14 @@ func freePort(t *testing.T) string {
 	return fmt.Sprint(l.Addr().(*net.TCPAddr).Port)
 }
 
-var loadImage = sync.OnceValues(func() (string, error) { return try("", "podman", "load", "-i", dist+"/skiff-image.tar") })
+// loadImage loads the image in dist, and names it as the tests expect. That of a release has its version as the tag.
+var loadImage = sync.OnceValues(func() (string, error) {
+	out, err := try("", "podman", "load", "-i", dist+"/skiff-image.tar") // prints "Loaded image: NAME"
+	if err != nil {
+		return "", err
+	}
+	return try("", "podman", "tag", out[strings.LastIndex(out, " ")+1:], image)
+})
 
 func setUp(t *testing.T) {
 	t.Helper()
