@@ -24,7 +24,6 @@ ARGS ?=
 SEED ?= 0
 SEEDS ?= 100
 STEPS ?= 0
-FUZZTIME ?= 20s
 LEVEL ?=
 export RELEASE ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
@@ -58,14 +57,16 @@ up: ## run three quorum nodes and three brokers on this machine until Ctrl-C (AR
 
 # packaging/go.mod pins nfpm and the other libraries of the release tool.
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 946684800)
-RELEASE_TOOL = CGO_ENABLED=0 go run -C packaging -trimpath ./release -version '$(RELEASE)' -time '$(SOURCE_DATE_EPOCH)'
+REPOSITORY ?= localhost/skiff
+RELEASE_TOOL = CGO_ENABLED=0 go run -C packaging -trimpath ./release -version '$(RELEASE)' -time '$(SOURCE_DATE_EPOCH)' \
+	-repository '$(REPOSITORY)'
 
 .PHONY: image
 image: ## build the container image for amd64 and arm64 into dist/skiff-image.tar
 	$(RELEASE_TOOL) -image
 
 .PHONY: release
-release: ## build binaries, deb and rpm packages, the image, SBOMs and checksums into dist/
+release: ## build binaries, packages, the image, the chart, licences and checksums into dist/ (REPOSITORY of the image)
 	rm -rf dist
 	$(RELEASE_TOOL)
 
@@ -100,10 +101,6 @@ sim: ## simulate whole clusters in virtual time: fresh seeds (SEEDS=1000) or one
 verify: ## inject faults into real nodes for a minute, then check every acknowledged record (SEED=42 SECURE=1 DURABLE=1)
 	@DURATION=60 test/run.sh long torture
 
-.PHONY: fuzz
-fuzz: ## run each fuzz target for FUZZTIME=20s (PKG, RUN)
-	@.ci/fuzz '$(FUZZTIME)' '$(RUN)' '$(PKG)'
-
 .PHONY: long
 long: $(GOTESTSUM) ## run a long suite (SUITE=torture), or list the suites
 	@test/run.sh long '$(SUITE)'
@@ -118,6 +115,7 @@ bench: ## run a benchmark (SUITE=brokers), or list the benchmarks
 lint: tools ## run the linters, and check that the schema can still read existing logs and snapshots
 	golangci-lint run ./...
 	go vet -C packaging -trimpath ./...
+	go test -C packaging -trimpath ./release
 	buf lint
 	buf breaking --against proto/baseline.binpb
 

@@ -58,7 +58,7 @@ func TestScale(t *testing.T) {
 		return
 	}
 	if !*scale {
-		t.Skip("needs -scale; it takes a minute")
+		t.Skip("run `make bench SUITE=scale`")
 	}
 	file := filepath.Join(t.TempDir(), "big.snapshot")
 	for _, step := range scaleSteps {

@@ -164,7 +164,7 @@ func TestTargetThatGoesSilentDuringATransferDelaysWritesBriefly(t *testing.T) {
 // This test reproduces hashicorp/raft#696. It runs in real time, because the bug leaks a goroutine, which a bubble forbids.
 func TestLeaderWithAStuckTransferExits(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits 6 s in real time")
+		t.Skip("-short: waits 6 s in real time")
 	}
 	t.Parallel()
 	c := quorumtest.New(t, 3, nil)

@@ -13,7 +13,7 @@ import (
 // TestEveryCallerIsAnsweredAtShutdown: with 64 callers in flight the node stops; every call returns by its deadline.
 func TestEveryCallerIsAnsweredAtShutdown(t *testing.T) {
 	if testing.Short() {
-		t.Skip("keeps 64 callers busy for seconds")
+		t.Skip("-short: keeps 64 callers busy for seconds")
 	}
 	t.Parallel()
 	const rounds, callers, deadline = 20, 64, 5 * time.Second

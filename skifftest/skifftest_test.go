@@ -67,7 +67,7 @@ func awaitLeader(t *testing.T, broker *skifftest.Node, old int32) int32 {
 
 func TestClusterServesClientsAndIsRemoved(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	t.Parallel()
 	var servers []string
@@ -93,7 +93,7 @@ func TestClusterServesClientsAndIsRemoved(t *testing.T) {
 
 func TestFaultsMoveTheLeader(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	t.Parallel()
 	for name, fault := range map[string]struct {
@@ -123,7 +123,7 @@ func TestFaultsMoveTheLeader(t *testing.T) {
 
 func TestKilledControllerIsReplaced(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	t.Parallel()
 	c := skifftest.Start(t, skifftest.Controllers(3))

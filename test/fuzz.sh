@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Runs each fuzz target for a fixed time: .ci/fuzz TIME [NAME-PATTERN [PACKAGES]]. One target runs per processor, with one worker.
+# Runs each fuzz target for a fixed time: test/fuzz.sh TIME [NAME-PATTERN [PACKAGES]]. One target runs per processor, with one worker.
 # Targets are found in the source text, so packages without a target are not compiled.
-# .ci/fuzz --compile only fills the build cache. Without it, parallel targets compile the same dependencies twice.
 set -euo pipefail
 
 # one runs one target and prints its last lines, or everything if it failed.
@@ -27,11 +26,6 @@ one() {
 if [[ ${1:-} == --one ]]; then
 	shift
 	one "$@"
-	exit
-fi
-
-if [[ ${1:-} == --compile ]]; then
-	grep -rlE --include='*_test.go' '^func Fuzz[A-Za-z0-9_]+\(' . | xargs -n 1 dirname | sort -u | xargs -n 1 go test -c -o /dev/null -fuzz .
 	exit
 fi
 

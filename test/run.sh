@@ -50,13 +50,13 @@ suite() {
 		verbose 20m 'PowerCut|LostPower|OnlyCompleteLog|ABrokerThatNeverReturns' ./test/faults/torture -absence 310s
 		;;
 	long/blackouts) ## cut the power of all brokers CUTS=100 times on ext4 and on XFS, under transactions, compaction and moves (needs root)
-		verbose $((${CUTS:=100} + 10))m TestDurableTopicsSurviveManyBlackouts ./test/faults/torture -blackouts "$CUTS"
+		verbose $((${CUTS:=100} + 10))m TestDurableTopicsSurviveManyBlackouts ./test/faults/torture -blackouts "$CUTS" -seed "${SEED:-0}"
 		;;
 	long/bit-flips) ## flip a random bit in a file of one broker and kill all brokers, in SEEDS=100 clusters
 		verbose $((${SEEDS:=100} + 10))m TestAFlippedBitInAnyFileLosesNothing ./test/e2e -test.parallel 4 -flip-seeds "$SEEDS"
 		;;
 	long/txn-blackouts) ## cut the power of all brokers CUTS=50 times, and check every transaction in topics without flush settings (needs root)
-		verbose $((${CUTS:=50} + 10))m TestTransactionsSurviveBlackoutsWithoutFlushSettings ./test/faults/torture -blackouts "$CUTS"
+		verbose $((${CUTS:=50} + 10))m TestTransactionsSurviveBlackoutsWithoutFlushSettings ./test/faults/torture -blackouts "$CUTS" -seed "${SEED:-0}"
 		;;
 	long/journal) ## crash SEEDS=100 random stories of a journal at every write, and fail each write
 		verbose $((${SEEDS:=100} + 10))m 'JournalSurvives' ./brokerd/partlog -journal-seeds "$SEEDS"
@@ -80,8 +80,14 @@ suite() {
 		verbose 20m "${RUN:-^TestBalancer}" ./test/e2e/moves -balance
 		;;
 	long/models) ## run the packages with model tests on CHECKS=1000 new random cases each (SEED repeats a failure; RUN)
-		RAPID_SEED=${SEED:-0} RAPID_CHECKS=${CHECKS:-1000} TIMEOUT=60m report go_test_in_memory -run "${RUN:-.}" \
+		SHUFFLE=on RAPID_SEED=${SEED:-0} RAPID_CHECKS=${CHECKS:-1000} TIMEOUT=60m report go_test_in_memory -run "${RUN:-.}" \
 			$(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net\/rapid/ {print $1}')
+		;;
+	long/hour) ## simulate an hour of five quorum nodes and ten brokers
+		verbose 60m TestAnHourOfALargeCluster ./test/sim -sim.hour
+		;;
+	long/fuzz) ## run each fuzz target on new inputs for FUZZTIME=20s (PKG, RUN)
+		test/fuzz.sh "${FUZZTIME:-20s}" "${RUN:-}" "${PKG:-}"
 		;;
 	long/mutants) ## disable one safety check at a time, and check that a test fails (ARGS="-suite guard")
 		go run ./test/faults/mutants "${args[@]:1}"
@@ -183,6 +189,10 @@ suite() {
 	bench/metadata) ## run Kafka's own metadata code and Skiff's side by side (ROUNDS=3; needs a JDK and mvn)
 		test/bench/metadata-vs-kafka.sh "${ROUNDS:-3}"
 		;;
+	bench/scale) ## measure the metadata image and the snapshots of a million partitions
+		TAGS= verbose 20m '^TestScale$' ./fsm -scale
+		SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestLargeSnapshotsAreQuickAndSmall ./test/e2e
+		;;
 	bench/replace) ## measure `skiff quorum replace` with a million partitions
 		SKIFF_TEST_SCALE=1 TAGS= verbose 20m TestReplacingANodeOfALargeQuorumIsQuick ./test/e2e
 		;;
@@ -246,8 +256,8 @@ compare_brokers() {
 # report_file prints the absolute path of OUT, because a test runs in the directory of its package.
 report_file() { [[ ${OUT:-/} == /* ]] && echo "${OUT:-}" || echo "$PWD/$OUT"; }
 
-# go_test runs tests for report. `make lint` runs vet.
-go_test() { go test -json -vet=off -tags "$TAGS" -shuffle=on -timeout "${TIMEOUT:-20m}" "$@"; }
+# go_test runs tests for report, in a shuffled but fixed order. `make lint` runs vet.
+go_test() { go test -json -vet=off -tags "$TAGS" -shuffle="${SHUFFLE:-1}" -timeout "${TIMEOUT:-20m}" "$@"; }
 
 # report FUNCTION [ARG...] prints a line for each package that FUNCTION tests, then the failures and the count.
 report() { gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --raw-command -- test/run.sh --call "$@"; }
@@ -323,11 +333,14 @@ test)
 		report selected
 		exit
 	fi
-	command -v kcat >/dev/null || echo 'kcat is not installed, so its tests are skipped; the other clients run'
 	build_skiff
-	report tier1
+	export GOTESTSUM_JSONFILE=${GOTESTSUM_JSONFILE:-bin/test.json}
+	status=0
+	report tier1 || status=$?
+	go run ./test/harness/skipped <"$GOTESTSUM_JSONFILE"
+	exit "$status"
 	;;
-stress) report selected -failfast -count "${COUNT:-100}" ;;
+stress) SHUFFLE=on report selected -failfast -count "${COUNT:-100}" ;;
 computing) report computing ;;
 race) PKG=$(except ./... ./test/... "${computing_packages[@]}") report with_race ;;
 clusters)

@@ -116,7 +116,7 @@ func (c *crowd) settle() (moved int) {
 
 func TestALargeGroupMovesOnlyWhatItMust(t *testing.T) {
 	if testing.Short() {
-		t.Skip("creates 2,002 partitions")
+		t.Skip("-short: creates 2,002 partitions")
 	}
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -29,7 +29,7 @@ func kcat(t *testing.T, address, stdin string, args ...string) string {
 func tryKcat(t *testing.T, address, stdin string, args ...string) (out, said string, err error) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("runs kcat")
+		t.Skip("-short: runs kcat")
 	}
 	path, err := exec.LookPath("kcat")
 	if err != nil {

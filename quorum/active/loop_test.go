@@ -230,7 +230,7 @@ func TestCallersReturnByTheirDeadlineWhateverTheLogDoes(t *testing.T) {
 }
 
 func TestShutdownWith64CallersInFlight(t *testing.T) {
-	for range 20 {
+	for run := range 20 {
 		synctest.Test(t, func(t *testing.T) {
 			m := &modelLog{t: t, img: genesis(t), term: 1, latency: time.Millisecond, queue: make(chan func(), 1000)}
 			rnd := rand.New(rand.NewPCG(3, 4))
@@ -269,7 +269,7 @@ func TestShutdownWith64CallersInFlight(t *testing.T) {
 					}
 				})
 			}
-			time.Sleep(time.Duration(rand.N(20)) * time.Millisecond / 3)
+			time.Sleep(time.Duration(run) * time.Millisecond / 3)
 			cancel()
 			wg.Wait()
 			if took := time.Since(begin); took > 50*time.Millisecond {

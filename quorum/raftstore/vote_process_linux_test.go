@@ -229,7 +229,7 @@ func traced(pid int) bool {
 // term, and must never change within a term.
 func TestVoteIsWholeWhereverItsProcessIsKilled(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs strace")
+		t.Skip("-short: runs strace")
 	}
 	if err := exec.Command("strace", "-qq", "-o", os.DevNull, "-e", "trace=none", "true").Run(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" {

@@ -45,7 +45,7 @@ const (
 // with `make bench SUITE=console`; its figures are in docs/operate/performance.md.
 func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 	if os.Getenv("SKIFF_TEST_SCALE") != "1" {
-		t.Skip("SKIFF_TEST_SCALE is not set")
+		t.Skip("run `make bench SUITE=console`")
 	}
 	c := harness.Start(t, harness.Options{})
 	newest := writeLongHistory(t, c)
@@ -56,7 +56,8 @@ func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 	t.Run("steps", func(t *testing.T) {
 		for _, path := range []string{"/", "/changes", "/brokers/1", "/topics", "/topics/topic7", "/topics/topic7/7"} {
 			measureSteps(t, "a step back on "+path, func(i int) string { return fmt.Sprintf("%s%s?at=%d", site, path, newest-2-2*int64(i)) })
-			measureSteps(t, "a jump on "+path, func(int) string { return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+rand.Int64N(newest-20_000)) })
+			random := rand.New(rand.NewPCG(1, 1))
+			measureSteps(t, "a jump on "+path, func(int) string { return fmt.Sprintf("%s%s?at=%d", site, path, 20_000+random.Int64N(newest-20_000)) })
 		}
 	})
 	t.Run("cost", func(t *testing.T) { measureOpenPages(t, c, site, alone) })

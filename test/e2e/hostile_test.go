@@ -98,11 +98,9 @@ func TestHostileBytesOnEveryPortHaveNoEffect(t *testing.T) {
 	warmUp(t, cluster)
 	before := footprints(t, cluster)
 
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
 	nodes := cluster.Nodes()
 	for kind, addresses := range map[string][]string{"broker": portsOf(nodes, localcluster.Broker), "quorum": portsOf(nodes, localcluster.Quorum), "admin": adminPorts(nodes)} {
-		hostile(t, kind, addresses, hostileConnections, rand.New(rand.NewPCG(seed, 1)))
+		hostile(t, kind, addresses, hostileConnections, rand.New(rand.NewPCG(1, 1)))
 		awaitProgress(t, producer)
 	}
 

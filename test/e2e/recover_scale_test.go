@@ -16,7 +16,7 @@ import (
 // it with `make bench SUITE=recover`; its figures are in docs/operate/performance.md.
 func TestLargeQuorumIsRecovered(t *testing.T) {
 	if os.Getenv("SKIFF_TEST_SCALE") != "1" {
-		t.Skip("SKIFF_TEST_SCALE is not set")
+		t.Skip("run `make bench SUITE=recover`")
 	}
 	run := func(want string, args ...string) {
 		began := time.Now()

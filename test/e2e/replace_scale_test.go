@@ -15,7 +15,7 @@ import (
 // `make bench SUITE=replace`; its figures are in docs/operate/performance.md.
 func TestReplacingANodeOfALargeQuorumIsQuick(t *testing.T) {
 	if os.Getenv("SKIFF_TEST_SCALE") != "1" {
-		t.Skip("SKIFF_TEST_SCALE is not set")
+		t.Skip("run `make bench SUITE=replace`")
 	}
 	const limit = 20 * time.Second
 	run := func(args ...string) time.Duration {

@@ -30,7 +30,7 @@ const (
 func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 	switch scale := os.Getenv("SKIFF_TEST_SCALE"); scale {
 	case "":
-		t.Skip("SKIFF_TEST_SCALE is not set")
+		t.Skip("run `make bench SUITE=scale`")
 	case "1":
 	default: // the process below
 		writeLarge(t, scale)

@@ -49,7 +49,7 @@ func Main(m *testing.M) int {
 func SkipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts processes; run it with: make test PKG=... RUN=" + t.Name())
+		t.Skip("-short: starts processes; run it with: make test PKG=... RUN=" + t.Name())
 	}
 }
 

@@ -130,6 +130,7 @@ var layers = []string{
 	"test/sim",
 	"test/harness/nextlevel",
 	"test/harness/records",
+	"test/harness/skipped",
 	"test/harness",
 	"test/bench/fleet",
 	"test/bench/growth",

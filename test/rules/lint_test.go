@@ -21,7 +21,7 @@ var wanted = regexp.MustCompile(`// want ((?:[a-z]+ ?)+)$`)
 // breaks them on purpose.
 func TestPlantedBreachesAreReported(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs golangci-lint")
+		t.Skip("-short: runs golangci-lint")
 	}
 	linter, err := exec.LookPath("golangci-lint")
 	if err != nil {

@@ -84,7 +84,7 @@ func TestRunScriptNamesTestsThatExist(t *testing.T) {
 // The make 3.81 of macOS always passes only -c to the shell. `make up` must not run an old binary there.
 func TestCompileErrorFailsMakeWithoutShellFlags(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs make")
+		t.Skip("-short: runs make")
 	}
 	tools := t.TempDir()
 	if err := os.WriteFile(filepath.Join(tools, "go"), []byte("#!/bin/sh\n[ $1 != build ] || { echo syntax error; exit 1; }\n"), 0o700); err != nil {

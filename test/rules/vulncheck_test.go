@@ -12,7 +12,7 @@ import (
 // .ci/vulncheck must fail on every error except an unreachable database, which it only reports.
 func TestVulnerabilitiesFailTheBuild(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs a script")
+		t.Skip("-short: runs a script")
 	}
 	for name, c := range map[string]struct {
 		script string // a fake govulncheck

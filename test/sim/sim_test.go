@@ -3,9 +3,8 @@ package main
 import (
 	"flag"
 	"fmt"
-	"math/rand/v2"
-	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,8 +15,6 @@ import (
 )
 
 var (
-	seedFlag  = flag.Uint64("sim.seed", 0, "run only this seed")
-	freshFlag = flag.Int("sim.fresh", 0, "how many fresh seeds to run; 0 is 4, or 50 in CI")
 	seedsFlag = flag.Uint64("sim.seeds", 3, "how many of the first seeds TestSeedsHold runs")
 	hourFlag  = flag.Bool("sim.hour", false, "run an hour of a cluster of 5 quorum nodes and 10 brokers")
 )
@@ -28,31 +25,21 @@ func report(t *testing.T, s *Sim, v *Violation) {
 	t.Fatalf("%s\n%s\nseed %d breaks %s", strings.Join(s.Trace(), "\n"), s.Summary(), s.opt.Seed, v)
 }
 
-// TestFreshSeeds runs random seeds. Every third one runs a second time with transactions.
-func TestFreshSeeds(t *testing.T) {
+// failedSeeds have each found a fault in `make sim`, which draws new seeds. Add the next one here.
+var failedSeeds = []uint64{144, 50601, 60235, 70447, 454079937334, 789330662265}
+
+// TestManySeedsHold runs failedSeeds and 44 others. Every third one runs a second time with transactions.
+func TestManySeedsHold(t *testing.T) {
 	if testing.Short() {
-		t.Skip("TestSeedsHold runs fixed seeds")
+		t.Skip("-short: runs 50 seeds")
 	}
-	if *seedFlag != 0 {
-		s := New(DefaultOptions(*seedFlag))
-		if v := s.Run(); v != nil {
-			report(t, s, v)
-		}
-		t.Log(s.Summary())
-		return
+	seeds := slices.Clone(failedSeeds)
+	for seed := range uint64(44) {
+		seeds = append(seeds, 2000+seed)
 	}
-	seeds := 4
-	if os.Getenv("SKIFF_CI") == "1" {
-		seeds = 50
-	}
-	if *freshFlag > 0 {
-		seeds = *freshFlag
-	}
-	first := rand.Uint64N(1<<40) + 1
-	t.Logf("seeds from %d", first)
 	acked := 0
-	for i := range uint64(seeds) {
-		s := New(DefaultOptions(first + i))
+	for i, seed := range seeds {
+		s := New(DefaultOptions(seed))
 		if v := s.Run(); v != nil {
 			report(t, s, v)
 		}
@@ -60,15 +47,15 @@ func TestFreshSeeds(t *testing.T) {
 		if i%3 != 0 {
 			continue
 		}
-		s = New(DefaultOptions(first + i).withTransactions())
+		s = New(DefaultOptions(seed).withTransactions())
 		if v := s.Run(); v != nil {
 			t.Log("this run had -transactions")
 			report(t, s, v)
 		}
 	}
-	t.Logf("%d seeds, %d records acknowledged", seeds, acked)
-	if acked < 100*seeds {
-		t.Fatalf("%d records were acknowledged in %d runs: too few to prove anything", acked, seeds)
+	t.Logf("%d seeds, %d records acknowledged", len(seeds), acked)
+	if acked < 100*len(seeds) {
+		t.Fatalf("%d records were acknowledged in %d runs: too few to prove anything", acked, len(seeds))
 	}
 }
 
@@ -127,7 +114,7 @@ func rough(seed uint64) Options {
 // TestThePlantedFaultsAreFound adds one deliberate bug at a time. The checker must find each.
 func TestThePlantedFaultsAreFound(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs about 50 seeds")
+		t.Skip("-short: runs about 50 seeds")
 	}
 	for _, plant := range Plants {
 		t.Run(string(plant), func(t *testing.T) {
@@ -154,7 +141,7 @@ func TestThePlantedFaultsAreFound(t *testing.T) {
 // TestAFailureIsMadeSmaller: the shrunk run violates the same invariant with fewer faults.
 func TestAFailureIsMadeSmaller(t *testing.T) {
 	if testing.Short() {
-		t.Skip("repeats a run many times")
+		t.Skip("-short: repeats a run many times")
 	}
 	var o Options
 	var v *Violation
@@ -218,10 +205,10 @@ func hour(seed uint64) Options {
 
 func TestAnHourOfALargeCluster(t *testing.T) {
 	if !*hourFlag {
-		t.Skip("runs with -sim.hour")
+		t.Skip("run `make long SUITE=hour`")
 	}
 	began := time.Now()
-	s := New(hour(rand.Uint64N(1<<40) + 1))
+	s := New(hour(1))
 	if v := s.Run(); v != nil {
 		report(t, s, v)
 	}

@@ -57,7 +57,7 @@ func produceAndConsume(t *testing.T, on *topic) (produced int64) {
 
 func TestLightClientCountsWhatSkiffStores(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	s := &system{name: skiff, addresses: skifftest.Start(t, skifftest.Brokers(replicas)).BootstrapServers()}
 	defer s.stop()
@@ -73,7 +73,7 @@ func TestLightClientCountsWhatSkiffStores(t *testing.T) {
 
 func TestBareCopiesWriteEveryAcknowledgedBatchThreeTimes(t *testing.T) {
 	if testing.Short() || runtime.GOOS != "linux" {
-		t.Skip("starts processes, and needs Linux")
+		t.Skip("-short: starts processes, and needs Linux")
 	}
 	d, err := makeDisks(t.TempDir(), false, io.Discard)
 	if err != nil {

@@ -14,7 +14,7 @@ var recordAccess = flag.String("record-access", "", "address of the secured Kafk
 // TestRecordAccess writes the golden file; record-access.sh runs it against Kafka.
 func TestRecordAccess(t *testing.T) {
 	if *recordAccess == "" {
-		t.Skip("records only with -record-access")
+		t.Skip("run `make record-kafka`")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

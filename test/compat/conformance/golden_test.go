@@ -57,7 +57,7 @@ func pretty(t *testing.T, tree any) string {
 // TestRecord writes the golden file; record.sh runs it against Kafka.
 func TestRecord(t *testing.T) {
 	if *record == "" {
-		t.Skip("records only with -record")
+		t.Skip("run `make record-kafka`")
 	}
 	answers := ask(t, strings.Split(*record, ","))
 	if err := os.WriteFile(goldenFile, []byte("  "+pretty(t, answers)+"\n"), 0o644); err != nil {

@@ -82,7 +82,7 @@ func unpackHelm(archive []byte) ([]byte, error) {
 func tryRender(t *testing.T, values string) (string, error) {
 	t.Helper()
 	if testing.Short() || runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
-		t.Skip("downloads helm for Linux on amd64")
+		t.Skip("-short: downloads helm for Linux on amd64")
 	}
 	helm, err := installHelm()
 	if err != nil {

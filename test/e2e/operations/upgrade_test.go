@@ -2,7 +2,6 @@ package operations
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -41,7 +40,7 @@ const (
 func TestRollingUpgrade(t *testing.T) {
 	next := harness.NextBinary(t)
 	t.Parallel()
-	first := cmp.Or(*upgradeSeed, rand.Uint64N(1_000_000)+1)
+	first := harness.SeedOrNew(*upgradeSeed)
 	for seed := first; seed < first+*upgrades; seed++ {
 		t.Run(fmt.Sprintf("seed %d %s", seed, orderOf(seed)), func(t *testing.T) {
 			if *upgrades > 1 {

@@ -209,6 +209,6 @@ func TestRestoreEndsWhereverOneOfThreeIsKilled(t *testing.T) {
 func onlyWhenAll(t *testing.T) {
 	t.Helper()
 	if os.Getenv(crash.Everything) != "all" {
-		t.Skip("takes minutes: " + crash.Everything + "=all")
+		t.Skip("takes minutes; run `make long SUITE=matrix`")
 	}
 }

@@ -78,7 +78,7 @@ type Scenario struct {
 func (s Scenario) Run(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	if err := Available(); err != nil {
 		t.Skip(err)

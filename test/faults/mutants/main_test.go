@@ -13,7 +13,7 @@ var all = flag.Bool("mutants.all", false, "try every suite, not only the quickes
 // By default the test runs only the mutants of the guard. -mutants.all runs the others too.
 func TestTestsNoticeWhatIsMissing(t *testing.T) {
 	if testing.Short() {
-		t.Skip("compiles and runs other tests")
+		t.Skip("-short: compiles and runs other tests")
 	}
 	tried := []*Suite{&guard, &simulatedQuick}
 	if *all {
@@ -66,7 +66,7 @@ func TestAnEditMustBeFoundOnce(t *testing.T) {
 // The runner must report a test that always passes, always fails, or does not exist.
 func TestASurvivorIsReported(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	m := Mutant{Switches: []string{"x"}, Test: "TestX"}
 	cases := map[string]struct {

@@ -25,6 +25,9 @@ import (
 	"github.com/skiffmq/skiff/test/harness/records"
 )
 
+// SeedFlag is shared with the tests in package torture_test, whose TestMain replaces 0.
+var SeedFlag = flag.Uint64("seed", 1, "seed of the schedule and the workload; 0 picks a new one")
+
 var blackouts = flag.Int("blackouts", 0, "number of power cuts of all brokers on each file system; see `make long SUITE=blackouts`")
 
 // TestDurableTopicsSurviveManyBlackouts cuts the power of all brokers at once, while the records and the transactions of a
@@ -33,12 +36,13 @@ func TestDurableTopicsSurviveManyBlackouts(t *testing.T) {
 	if *blackouts == 0 {
 		t.Skip("run `make long SUITE=blackouts`")
 	}
+	t.Logf("seed %d", *SeedFlag)
 	for _, fileSystem := range []string{harness.Ext4, harness.XFS} {
 		t.Run(fileSystem, func(t *testing.T) {
 			t.Parallel()
 			// For only sizes the disks.
 			o := Options{
-				Seed: rand.Uint64N(1_000_000) + 1, For: time.Duration(*blackouts) * 10 * time.Second, Durable: true, Transactions: true,
+				Seed: *SeedFlag, For: time.Duration(*blackouts) * 10 * time.Second, Durable: true, Transactions: true,
 				controllers: 1, brokers: 3, fileSystem: fileSystem,
 			}
 			play(t, o, func(s *stage) {
@@ -48,7 +52,7 @@ func TestDurableTopicsSurviveManyBlackouts(t *testing.T) {
 				r.awaitJournals()
 				for cut := range *blackouts {
 					before := r.replays()
-					r.blackout(cut)
+					r.blackout(cut, rand.New(rand.NewPCG(*SeedFlag, uint64(cut))))
 					if r.replays() == before {
 						t.Errorf("no broker has replayed its journal after power cut %d", cut)
 					}
@@ -106,24 +110,25 @@ func (r *room) awaitJournals() {
 }
 
 // blackout cuts the power of all brokers once, and starts them again.
-func (r *room) blackout(cut int) {
+func (r *room) blackout(cut int, random *rand.Rand) {
 	ctx, brokers := r.t.Context(), []string{"b1", "b2", "b3"}
-	rand.Shuffle(len(brokers), func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
+	restUpTo := func(d time.Duration) { rest(ctx, time.Duration(random.Int64N(int64(d)))) }
+	random.Shuffle(len(brokers), func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
 	for range 20 {
 		r.produce("t", 5)
 	}
-	rest(ctx, rand.N(2*time.Second))
+	restUpTo(2 * time.Second)
 	r.expect("power cut", brokers)
 	switch cut % 5 {
 	case 1: // leaders change, and followers truncate
 		r.doAll(localcluster.Kill, brokers[0])
-		rest(ctx, rand.N(time.Second))
+		restUpTo(time.Second)
 		r.doAll(localcluster.Restart, brokers[0])
-		rest(ctx, rand.N(time.Second))
+		restUpTo(time.Second)
 	case 2: // the power fails during or just after a replay
 		r.doAll(localcluster.Kill, brokers...)
 		r.doAll(localcluster.Restart, brokers...)
-		rest(ctx, rand.N(500*time.Millisecond))
+		restUpTo(500 * time.Millisecond)
 	case 3:
 		r.deleteRecords()
 	case 4: // a replica leaves, and later returns as a new log

@@ -1,9 +1,7 @@
 package torture_test
 
 import (
-	"cmp"
 	"flag"
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -20,7 +18,7 @@ func TestClusterRecoversFromOperatorMistakes(t *testing.T) {
 	t.Parallel()
 	o := torture.MistakeOptions{Seed: 1, Count: 3, Longest: 3 * time.Second}
 	if *mistakes > 0 {
-		o = torture.MistakeOptions{Seed: cmp.Or(*seed, rand.Uint64N(1_000_000)+1), Count: *mistakes, Skip: *skipMistakes, Longest: 30 * time.Second}
+		o = torture.MistakeOptions{Seed: *seed, Count: *mistakes, Skip: *skipMistakes, Longest: 30 * time.Second}
 	}
 	t.Logf("seed %d", o.Seed)
 	torture.RunMistakes(t, o)

@@ -23,9 +23,10 @@ import (
 // loss. Its producers start again with their ids as soon as a broker responds.
 func TestTransactionsSurviveBlackoutsWithoutFlushSettings(t *testing.T) {
 	t.Parallel()
-	cuts, random := cmp.Or(*blackouts, 2), rand.New(rand.NewPCG(1, 0))
+	cuts, random := cmp.Or(*blackouts, 2), rand.New(rand.NewPCG(*SeedFlag, 0))
+	t.Logf("seed %d", *SeedFlag)
 	o := Options{
-		Seed: 1, For: time.Duration(cuts) * time.Second, // For only sizes the disks
+		Seed: *SeedFlag, For: time.Duration(cuts) * time.Second, // For only sizes the disks
 		Durable: true, Transactions: true, defaultTransactionTopics: true, controllers: 1, brokers: 3,
 	}
 	play(t, o, func(s *stage) {

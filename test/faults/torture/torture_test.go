@@ -1,9 +1,7 @@
 package torture_test
 
 import (
-	"cmp"
 	"flag"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -15,7 +13,7 @@ import (
 
 var (
 	seconds = flag.Int("seconds", 0, "seconds of fault injection; 0 means 20, or 60 with SKIFF_CI=1")
-	seed    = flag.Uint64("seed", 0, "seed of the schedule and the workload; 0 picks a random one")
+	seed    = torture.SeedFlag
 	kinds   = flag.String("kinds", "", "comma-separated fault kinds, for example \"kill at syscall\"; empty means all that this machine supports")
 	secure  = flag.Bool("secure", false, "turn on TLS, SASL and ACLs, and rotate the certificates")
 	durable = flag.Bool("durable", false, "set flush.messages=1, and also cut the power of several brokers at once")
@@ -24,6 +22,7 @@ var (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	*seed = harness.SeedOrNew(*seed)
 	os.Exit(harness.Main(m))
 }
 
@@ -54,7 +53,7 @@ func asked() []torture.Kind {
 // TestNothingAcknowledgedIsLostUnderTorture is what `make verify` and `make long SUITE=torture` run.
 func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	t.Parallel()
-	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
+	seed := *seed
 	t.Logf("seed %d, %v of faults; again: make long SUITE=torture SEED=%d DURATION=%.0f SECURE=%t DURABLE=%t", seed, duration(), seed, duration().Seconds(), *secure, *durable)
 	conclude(t, torture.Run(t, torture.Options{Seed: seed, For: duration(), AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable}))
 }
@@ -78,7 +77,7 @@ func TestTransactionsHaveNoAnomalyUnderTorture(t *testing.T) {
 	t.Parallel()
 	// The short run deals both cards twice: the kill of a broker, and that of the controller.
 	o := torture.Options{
-		Seed: cmp.Or(*seed, rand.Uint64N(1_000_000)+1), For: time.Minute, StepsMax: 4, Transactions: true, Durable: *durable, Kinds: []torture.Kind{torture.Kill},
+		Seed: *seed, For: time.Minute, StepsMax: 4, Transactions: true, Durable: *durable, Kinds: []torture.Kind{torture.Kill},
 		Required: []string{"kill, active controller", "kill, leader", "kill, transaction coordinator", "kill, group coordinator"},
 	}
 	if *seconds > 0 {
@@ -94,7 +93,7 @@ func TestADurableTopicLosesNothingInAnyPowerCut(t *testing.T) {
 	harness.NeedNamespaces(t)
 	harness.NeedDisks(t, harness.Ext4)
 	t.Parallel()
-	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
+	seed := *seed
 	// Four steps deal every card once. The test of all faults is longer: make long SUITE=torture DURABLE=1.
 	report := torture.Run(t, torture.Options{Seed: seed, For: time.Minute, StepsMax: 4, Durable: true, Kinds: []torture.Kind{torture.PowerCut, torture.Blackout}})
 	t.Logf("summary: %s", report.Summary())

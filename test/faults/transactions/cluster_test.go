@@ -204,7 +204,7 @@ func conclude(t *testing.T, seed uint64, violations []records.Violation) {
 // Package mutants runs this test with one safety rule removed at a time.
 func TestTransactionsHaveNoAnomalyInVirtualTime(t *testing.T) {
 	if testing.Short() {
-		t.Skip("computes for ten seconds")
+		t.Skip("-short: computes for ten seconds")
 	}
 	t.Parallel()
 	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {

@@ -61,7 +61,7 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 // checker does not blame a cluster for what its own clients do.
 func TestCheckerFindsTheTornTransactionOfApacheKafka(t *testing.T) {
 	if *kafkaLibs == "" {
-		t.Skip("needs -kafka")
+		t.Skip("run `make long SUITE=torn-kafka`")
 	}
 	broker := startKafka(t)
 	tv1, tv2 := TV1, TV2

@@ -134,8 +134,9 @@ func BenchmarkMoment(b *testing.B) {
 	w := newWorld(b, Limits{})
 	w.churn(100, 100_000)
 	used, timeline := heapBytes()-before, w.Timeline()
+	random := rand.New(rand.NewPCG(1, 1))
 	for b.Loop() {
-		m, err := timeline.At(rand.Int64N(w.Image().NextOffset()))
+		m, err := timeline.At(random.Int64N(w.Image().NextOffset()))
 		if err != nil {
 			b.Fatal(err)
 		}

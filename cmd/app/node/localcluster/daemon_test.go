@@ -119,7 +119,7 @@ func options(dir string) Options {
 func begin(t *testing.T, o Options) *run {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	ctx, end := context.WithCancel(context.Background())
 	aborted, abort := context.WithCancel(context.Background())

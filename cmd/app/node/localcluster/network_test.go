@@ -13,7 +13,7 @@ import (
 // An isolated node is unreachable until it is healed. A restarted cluster keeps its addresses.
 func TestIsolatedNodeIsUnreachable(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs ip")
+		t.Skip("-short: runs ip")
 	}
 	if err := netns.Possible(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" && os.Geteuid() == 0 {

@@ -15,7 +15,7 @@ import (
 // A child process holds a copy of every open socket between fork and exec. Parallel tests start processes all the time.
 func TestPickedPortsAreFreeWhileProcessesStart(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var starters sync.WaitGroup

@@ -55,7 +55,7 @@ type process struct {
 func launch(t *testing.T, id int, dir, listen string, more ...string) *process {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts processes")
+		t.Skip("-short: starts processes")
 	}
 	self, err := os.Executable()
 	if err != nil {

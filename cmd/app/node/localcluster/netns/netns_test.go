@@ -67,7 +67,7 @@ func dial(address string) int {
 func newNetwork(t *testing.T) netns.Network {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("runs ip")
+		t.Skip("-short: runs ip")
 	}
 	if err := netns.Possible(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" && os.Geteuid() == 0 {
