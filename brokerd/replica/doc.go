@@ -10,7 +10,7 @@
 // A record with acks=all takes this path:
 //
 //  1. The leader validates and appends it (append.go), and the request waits (acks_wait.go).
-//  2. The followers' waiting fetches wake up and read it (fetch.go, fetchsession.go, read.go).
+//  2. The followers' waiting fetches wake up and read it (fetch.go, session.go, read.go).
 //  3. Each follower appends it and fetches again at the next offset (fetcher.go, follower.go).
 //  4. Those fetches raise the high watermark (watermark.go), which completes the request.
 //
