@@ -61,7 +61,13 @@ func writeImage(t *testing.T, dir string, confirmed bool) {
 	}
 }
 
-func purge(t *testing.T, args ...string) (code int, list []strayReplica, stderr string) {
+// purged is a row of `skiff broker purge -o json`.
+type purged struct {
+	Topic   string
+	Removed bool
+}
+
+func purge(t *testing.T, args ...string) (code int, list []purged, stderr string) {
 	t.Helper()
 	code, stdout, stderr := skiff(t, append([]string{"broker", "purge", "-o", "json", "--data-dir"}, args...)...)
 	if stdout != "" {

@@ -5,9 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -15,27 +13,22 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// shortWait returns `broker wait --timeout 30s`. The default would let the cluster run for ten minutes.
-func shortWait(f *finder) *cobra.Command {
-	cmd := f.brokerWait()
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Second, "")
-	cmd.Flag("timeout").Changed = true
-	return cmd
-}
+// shortWait has a timeout, because the default would let the cluster run for ten minutes.
+const shortWait = "broker wait --timeout 30s"
 
 func TestBrokerWaitDoesNotTrustASilentBrokerThatIsNotFencedYet(t *testing.T) {
 	t.Parallel()
-	for name, find := range map[string]func(*brokerdtest.Cluster) *finder{
-		"quorum": func(c *brokerdtest.Cluster) *finder { return finderOf(c.Quorum) }, "brokers": brokersFinder,
+	for name, find := range map[string]func(*brokerdtest.Cluster) *tool{
+		"quorum": func(c *brokerdtest.Cluster) *tool { return toolOf(c.Quorum) }, "brokers": brokersTool,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := brokerdtest.New(t, 1, 3, nil)
 				c.CreateTopic("orders", 3, 3, map[string]*string{"min.insync.replicas": new("3")})
-				expectExit(t, shortWait(find(c)), "2", exit.CodeOK, "active")
+				expectExit(t, find(c).command(shortWait), "2", exit.CodeOK, "active")
 				c.Isolate(c.Broker(2))
-				expectExit(t, shortWait(find(c)), "2", exit.CodeUnhealthy, "broker 2 is not in sync")
+				expectExit(t, find(c).command(shortWait), "2", exit.CodeUnhealthy, "broker 2 is not in sync")
 			})
 		})
 	}
@@ -51,9 +44,9 @@ func TestBrokerWaitWithOnlyBrokersFindsAReplicaThatLags(t *testing.T) {
 		c.Quorum.Net.Partition(leader.Name, follower.Name)
 		fillTopic(t, c, "orders", 5, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 		c.AwaitISR("orders", 0, leader.ID)
-		expectExit(t, shortWait(brokersFinder(c)), fmt.Sprint(follower.ID), exit.CodeUnhealthy, "is not in the ISR of orders-0")
+		expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(follower.ID), exit.CodeUnhealthy, "is not in the ISR of orders-0")
 		c.Heal(follower)
-		expectExit(t, shortWait(brokersFinder(c)), fmt.Sprint(follower.ID), exit.CodeOK, "active")
+		expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(follower.ID), exit.CodeOK, "active")
 
 		// A replica that a reassignment adds does not count.
 		c.CreateTopic("moved", 1, 1, nil)
@@ -66,7 +59,7 @@ func TestBrokerWaitWithOnlyBrokersFindsAReplicaThatLags(t *testing.T) {
 		if _, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil {
 			t.Fatal(err)
 		}
-		if out := expectExit(t, shortWait(brokersFinder(c)), fmt.Sprint(to.ID), exit.CodeOK, "active"); !strings.HasSuffix(out, " 1\n") {
+		if out := expectExit(t, brokersTool(c).command(shortWait), fmt.Sprint(to.ID), exit.CodeOK, "active"); !strings.HasSuffix(out, " 1\n") {
 			t.Errorf("want one replica out of the ISR:\n%s", out)
 		}
 	})

@@ -50,7 +50,7 @@ type finder struct {
 	clusterID string
 	// clientID is the client id that brokers see. It may be empty.
 	clientID string
-	// dial replaces TCP in tests.
+	// dial is nil, unless [WithDial] replaces TCP.
 	dial tlsfiles.DialFunc
 }
 
@@ -67,6 +67,10 @@ func addFinder(cmd *cobra.Command) *finder {
 	flags.StringVarP(&f.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
 	f.commandConfigFlag(flags)
 	f.profileFlag(cmd)
+	cmd.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
+		f.dial, _ = cmd.Context().Value(dialKey{}).(tlsfiles.DialFunc)
+		f.useProfile(cmd)
+	}
 	f.timeout = 10 * time.Second
 	flags.Var((*timeoutFlag)(&f.timeout), "timeout", "time limit for the whole command")
 	flags.VarP(&f.format, "output", "o", "output format")

@@ -49,14 +49,14 @@ func TestConsoleFindsTheQuorumOfBrokersThatStartLater(t *testing.T) {
 		c.Crash(c.Brokers[0])
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		found := make(chan bool, 1)
-		go func() { found <- c.f.awaitQuorum(ctx) }()
+		f, found := c.tool.session(), make(chan bool, 1)
+		go func() { found <- f.awaitQuorum(ctx) }()
 		if time.Sleep(time.Minute); len(found) > 0 {
 			t.Fatal("the search has ended while the broker was down")
 		}
 		c.Start(c.Brokers[0])
-		if !<-found || len(c.f.found) != 1 {
-			t.Errorf("got the controllers %q, want one", c.f.found)
+		if !<-found || len(f.found) != 1 {
+			t.Errorf("got the controllers %q, want one", f.found)
 		}
 	})
 }

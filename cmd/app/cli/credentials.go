@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"os"
 	"slices"
 
@@ -88,4 +89,11 @@ func (f *finder) clientConfig() (inspect.Config, error) {
 		return inspect.Config{}, err
 	}
 	return inspect.Config{ClusterID: f.clusterID, Credentials: *credentials, Timeout: f.timeout, ClientID: f.clientID, Version: daemon.Version(), Dial: f.dial}, nil
+}
+
+type dialKey struct{}
+
+// WithDial returns a context in which commands connect with dial instead of TCP, as tests in a synctest bubble must.
+func WithDial(ctx context.Context, dial tlsfiles.DialFunc) context.Context {
+	return context.WithValue(ctx, dialKey{}, dial)
 }

@@ -22,10 +22,10 @@ func TestARejoiningNodeIsNotALostDisk(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		n := c.Others(c.Active())[0]
 		c.Crash(n)
-		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+n.Dir, exit.CodeOK, "start the node")
+		expectExit(t, toolOf(c).command("quorum rejoin"), "--data-dir "+n.Dir, exit.CodeOK, "start the node")
 		c.Start(n)
-		checkDoctorNow(t, c, finding.NotReady, "joins by itself")
-		if out := expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "waiting to join"); strings.Contains(out, "replace") {
+		checkCause(t, toolOf(c), finding.NotReady, "joins by itself")
+		if out := expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "waiting to join"); strings.Contains(out, "replace") {
 			t.Error(out)
 		}
 	})
@@ -38,14 +38,14 @@ func TestInitRefusesTheEmptyNodeOfARunningQuorum(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		n := c.Others(c.Active())[0]
 		c.Wipe(n)
-		f := finderOf(c)
-		f.controllers = []string{n.Addr}
-		expectExit(t, f.quorumInit(), votersFlag(n), exit.CodeRefused, "has lost its disk")
-		expectExit(t, f.quorumApply(), votersFlag(n), exit.CodeRefused, "has lost its disk")
-		if out := expectExit(t, f.quorumStatus(), "", exit.CodeUnhealthy, "existing quorum"); strings.Contains(out, "quorum init") {
+		k := toolOf(c)
+		k.controllers = []string{n.Addr}
+		expectExit(t, k.command("quorum init"), votersFlag(n), exit.CodeRefused, "has lost its disk")
+		expectExit(t, k.command("quorum apply"), votersFlag(n), exit.CodeRefused, "has lost its disk")
+		if out := expectExit(t, k.command("quorum status"), "", exit.CodeUnhealthy, "existing quorum"); strings.Contains(out, "quorum init") {
 			t.Error(out)
 		}
-		expectExit(t, f.quorumInit(), votersFlag(n)+" --new-cluster", exit.CodeOK, "true")
+		expectExit(t, k.command("quorum init"), votersFlag(n)+" --new-cluster", exit.CodeOK, "true")
 	})
 }
 
@@ -53,11 +53,11 @@ func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
-		f := finderOf(c)
+		k := toolOf(c)
 		c.Crash(c.AddLearner(104))
-		checkDoctorNow(t, c, finding.NotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
-		expectExit(t, f.quorumRemove(), "104", exit.CodeOK, "was removed")
-		expectExit(t, f.quorumAdd(), "105@"+c.Add(105).Addr, exit.CodeOK, "Ctrl-C ends only the wait")
+		checkCause(t, toolOf(c), finding.NotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
+		expectExit(t, k.command("quorum remove"), "104", exit.CodeOK, "was removed")
+		expectExit(t, k.command("quorum add"), "105@"+c.Add(105).Addr, exit.CodeOK, "Ctrl-C ends only the wait")
 	})
 }
 
@@ -72,7 +72,7 @@ func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
 		c.Crash(c.Broker(2))
 		c.Restore(img)
 		checkDoctor(t, c, finding.NodeDown, "if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
-		expectExit(t, finderOf(c.Quorum).quorumAwaiting(), "", exit.CodeOK, "run `skiff elect --awaiting`\n")
+		expectExit(t, toolOf(c.Quorum).command("quorum awaiting"), "", exit.CodeOK, "run `skiff elect --awaiting`\n")
 	})
 }
 
@@ -83,7 +83,7 @@ func TestAChangeThatIsNotNeededWarnsOfAFailedVoter(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		time.Sleep(5 * time.Second)
 		n, backup := c.Others(c.Active())[0], filepath.Join(t.TempDir(), "backup")
-		if out := expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), exit.CodeOK, "nothing changed"); strings.Contains(out, "warning") {
+		if out := expectExit(t, toolOf(c).command("quorum replace"), fmt.Sprint(n.ID), exit.CodeOK, "nothing changed"); strings.Contains(out, "warning") {
 			t.Error(out)
 		}
 		c.Crash(n)
@@ -97,7 +97,7 @@ func TestAChangeThatIsNotNeededWarnsOfAFailedVoter(t *testing.T) {
 		c.Start(n)
 		time.Sleep(5 * time.Second)
 		warning := fmt.Sprintf("warning: node %d is not healthy", n.ID)
-		expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), exit.CodeOK, warning)
-		expectExit(t, finderOf(c).quorumApply(), votersFlag(c.Nodes...), exit.CodeOK, warning)
+		expectExit(t, toolOf(c).command("quorum replace"), fmt.Sprint(n.ID), exit.CodeOK, warning)
+		expectExit(t, toolOf(c).command("quorum apply"), votersFlag(c.Nodes...), exit.CodeOK, warning)
 	})
 }

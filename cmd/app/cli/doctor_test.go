@@ -1,53 +1,46 @@
 package cli
 
 import (
-	"fmt"
+	"encoding/json"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-func checkCause(t *testing.T, list []*inspect.Finding, kind finding.Kind, text string) {
+// checkCause checks the first problem that doctor finds now.
+func checkCause(t *testing.T, k *tool, kind finding.Kind, text string) {
 	t.Helper()
-	first := inspect.Finding{}
-	if len(list) > 0 {
-		first = *list[0]
+	var report struct {
+		Problems []struct{ Kind, Cause, Fix string }
 	}
-	if first.Kind != kind || !strings.Contains(first.Cause+"\n"+first.Fix, text) {
-		t.Errorf("got %+v, want %q with %q", first, kind, text)
-	}
-}
-
-// checkDoctorNow checks the first problem without giving the cluster time to notice a fault.
-func checkDoctorNow(t *testing.T, c *quorumtest.Cluster, kind finding.Kind, text string) {
-	t.Helper()
-	report, err := finderOf(c).examine(t.Context())
-	if err != nil {
+	out := k.output(t, "doctor -o json")
+	if err := json.Unmarshal([]byte(out), &report); err != nil {
 		t.Fatal(err)
 	}
-	checkCause(t, report.Problems, kind, text)
+	first := append(report.Problems, struct{ Kind, Cause, Fix string }{})[0]
+	if first.Kind != string(kind) || !strings.Contains(first.Cause+"\n"+first.Fix, text) {
+		t.Errorf("got %+v, want %q with %q", first, kind, text)
+	}
 }
 
 // checkDoctor gives a cluster time to notice a fault. It checks the first problem, and further texts in the report.
 func checkDoctor(t *testing.T, c *brokerdtest.Cluster, kind finding.Kind, cause string, texts ...string) {
 	t.Helper()
 	time.Sleep(15 * time.Second)
-	report, err := finderOf(c.Quorum).examine(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	checkCause(t, toolOf(c.Quorum), kind, cause)
+	if len(texts) == 0 {
+		return
 	}
-	checkCause(t, report.Problems, kind, cause)
+	report := toolOf(c.Quorum).output(t, "doctor -o wide")
 	for _, text := range texts {
-		if lines := doctorTable(report).Lines; !strings.Contains(fmt.Sprint(lines), text) {
-			t.Errorf("the report lacks %q: %q", text, lines)
+		if !strings.Contains(report, text) {
+			t.Errorf("the report lacks %q:\n%s", text, report)
 		}
 	}
 }
@@ -61,12 +54,12 @@ func TestDoctorChecksBrokersWithoutAController(t *testing.T) {
 		q.Crash(q.Nodes[1])
 		q.Crash(q.Nodes[2])
 		c.Crash(c.Broker(2))
-		checkDoctor(t, c, finding.NoMajority, "start node 102", "waiting for a controller: 1]", "broker 2 does not answer", "1 of 2 brokers accept connections")
+		checkDoctor(t, c, finding.NoMajority, "start node 102", "waiting for a controller: 1\n", "broker 2 does not answer", "1 of 2 brokers accept connections")
 		for _, n := range q.Nodes {
 			q.Wipe(n)
 		}
-		checkDoctor(t, c, finding.NoMajority, "have lost their disks", "waiting for a controller: 1]")
-		expectExit(t, finderOf(q).quorumApply(), votersFlag(q.Nodes...)+" --dry-run", exit.CodeRefused, "brokers of the existing cluster")
+		checkDoctor(t, c, finding.NoMajority, "have lost their disks", "waiting for a controller: 1\n")
+		expectExit(t, toolOf(q).command("quorum apply"), votersFlag(q.Nodes...)+" --dry-run", exit.CodeRefused, "brokers of the existing cluster")
 	})
 }
 

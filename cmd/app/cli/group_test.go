@@ -26,7 +26,7 @@ import (
 type groupCluster struct {
 	*brokerdtest.Cluster
 	t     *testing.T
-	f     *finder
+	tool  *tool
 	kafka *kgo.Client
 	admin *kadm.Client
 }
@@ -38,11 +38,8 @@ func newGroupCluster(t *testing.T, brokers int) *groupCluster {
 		cfg.Access = access.Settings{Enabled: true, AllowIfNoACL: true}
 	})}
 	c.CreateTopic("orders", 2, int16(brokers), nil)
-	c.f, c.kafka = finderOf(c.Quorum), c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	c.f.controllers, c.admin = nil, kadm.NewClient(c.kafka)
-	for _, b := range c.Brokers {
-		c.f.bootstrap = append(c.f.bootstrap, b.Name+":9092")
-	}
+	c.tool, c.kafka = brokersTool(c.Cluster), c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c.admin = kadm.NewClient(c.kafka)
 	return c
 }
 
@@ -82,14 +79,14 @@ func (c *groupCluster) shows(cmd *cobra.Command, args string, code int, texts ..
 	out := expectExit(c.t, cmd, args, code, "")
 	for _, text := range texts {
 		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(strings.Join(strings.Fields(out), " "), text) == absent {
-			c.t.Errorf("%s %s: %q must be absent: %t\n%s", cmd.Name(), args, text, absent, out)
+			c.t.Errorf("%s %s: %q must be absent: %t\n%s", cmd.Use, args, text, absent, out)
 		}
 	}
 }
 
 func (c *groupCluster) explains(group string, code int, texts ...string) {
 	c.t.Helper()
-	c.shows(&cobra.Command{Use: "explain", RunE: func(cmd *cobra.Command, _ []string) error { return c.f.explainGroup(cmd, group) }}, "", code, texts...)
+	c.shows(c.tool.command("explain group"), group, code, texts...)
 }
 
 func TestExplainGroupNamesTheMember(t *testing.T) {
@@ -105,9 +102,9 @@ func TestExplainGroupNamesTheMember(t *testing.T) {
 
 			first := c.join(append(opts, kgo.InstanceID("first"), kgo.BlockRebalanceOnPoll(), kgo.RebalanceTimeout(5*time.Minute))...)
 			defer first.AllowRebalance()
-			c.shows(c.f.groupList(), "", exit.CodeOK, "billing "+protocol+" Stable 1 2 orders")
-			c.shows(c.f.groupDescribe(), "billing", exit.CodeOK, "orders 0 1 3 2 3h first", "orders 1 - 1 up to 1 - first", "and 1 in 1 partition without a commit")
-			c.shows(c.f.groupDescribe(), "billing --members", exit.CodeOK, protocol+" 2 orders:0,1")
+			c.shows(c.tool.command("group list"), "", exit.CodeOK, "billing "+protocol+" Stable 1 2 orders")
+			c.shows(c.tool.command("group describe"), "billing", exit.CodeOK, "orders 0 1 3 2 3h first", "orders 1 - 1 up to 1 - first", "and 1 in 1 partition without a commit")
+			c.shows(c.tool.command("group describe"), "billing --members", exit.CodeOK, protocol+" 2 orders:0,1")
 			c.explains("billing", exit.CodeUnhealthy, "group billing: stuck", "member first on", "records wait in orders-0", "--partition 0 --from 1")
 
 			c.must(nil, first.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 2}))
@@ -120,7 +117,7 @@ func TestExplainGroupNamesTheMember(t *testing.T) {
 				c.Client(append(opts, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())...)
 				time.Sleep(10 * time.Second)
 				c.explains("billing", exit.CodeUnhealthy, "rebalancing", "waits for member first on", "to give up orders-")
-				c.shows(c.f.groupDescribe(), "billing --members", exit.CodeOK, "moving to orders:")
+				c.shows(c.tool.command("group describe"), "billing --members", exit.CodeOK, "moving to orders:")
 			}
 		})
 	}
@@ -161,13 +158,13 @@ func TestGroupCommandsNeedOnlyDescribe(t *testing.T) {
 		c.must(c.admin.CreateACLs(t.Context(), acls().Allow("User:ANONYMOUS").Topics("orders").Groups("billing").Operations(kadm.OpDescribe)))
 		c.must(c.admin.CreateACLs(t.Context(), acls().Allow("User:other").Topics("*").Groups("*").Operations(kadm.OpAll)))
 		c.AwaitSame()
-		c.shows(c.f.groupList(), "", exit.CodeOK, "billing classic Empty 0 2", "payroll classic Empty - -", `1 of 2 groups; "payroll": GROUP_AUTHORIZATION_FAILED`)
+		c.shows(c.tool.command("group list"), "", exit.CodeOK, "billing classic Empty 0 2", "payroll classic Empty - -", `1 of 2 groups; "payroll": GROUP_AUTHORIZATION_FAILED`)
 
 		c.must(c.admin.CreateACLs(t.Context(), acls().Allow("User:other").Clusters().Operations(kadm.OpAll)))
 		c.AwaitSame()
-		c.shows(c.f.groupList(), "", exit.CodeOK, "billing classic Empty 0 2", "!payroll", "!warning")
-		c.shows(c.f.groupDescribe(), "billing", exit.CodeOK, "orders 0 1 3 2 - -", "needs Read on the topic orders")
-		c.shows(c.f.groupDescribe(), "payroll billing", exit.CodeFailed, "orders 0 1 3 2", "payroll: GROUP_AUTHORIZATION_FAILED")
+		c.shows(c.tool.command("group list"), "", exit.CodeOK, "billing classic Empty 0 2", "!payroll", "!warning")
+		c.shows(c.tool.command("group describe"), "billing", exit.CodeOK, "orders 0 1 3 2 - -", "needs Read on the topic orders")
+		c.shows(c.tool.command("group describe"), "payroll billing", exit.CodeFailed, "orders 0 1 3 2", "payroll: GROUP_AUTHORIZATION_FAILED")
 		c.explains("billing", exit.CodeUnhealthy, "without members; the lag is 2 records", "needs Read")
 	})
 }
@@ -177,15 +174,14 @@ func TestWatchSurvivesACoordinatorFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newGroupCluster(t, 3)
 		c.commit("billing", "orders", 0, 0)
-		c.shows(c.f.groupDescribe(), "typo --watch", exit.CodeFailed, "GROUP_ID_NOT_FOUND")
-		c.shows(c.f.groupDescribe(), "billing --interval 1s", exit.CodeUsage, "--watch")
+		c.shows(c.tool.command("group describe"), "typo --watch", exit.CodeFailed, "GROUP_ID_NOT_FOUND")
+		c.shows(c.tool.command("group describe"), "billing --interval 1s", exit.CodeUsage, "--watch")
 		watch := func(format output.Format, while func()) string {
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
 			var out, warnings strings.Builder
-			cmd, done := c.f.groupDescribe(), make(chan error, 1)
-			c.f.format = format
-			cmd.SetArgs([]string{"billing", "--watch"})
+			cmd, done := c.tool.command("group describe"), make(chan error, 1)
+			cmd.SetArgs([]string{"billing", "--watch", "-o", string(format)})
 			cmd.SetOut(&out)
 			cmd.SetErr(&warnings)
 			go func() { done <- cmd.ExecuteContext(ctx) }()

@@ -18,9 +18,8 @@ func TestHealthFlagOverridesOnlyItsOwnDefault(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for flag, want := range map[string]string{"--admin": "127.0.0.1:1", "--controllers": "127.0.0.1:2"} {
-		cmd := healthCommand()
-		cmd.SilenceErrors, cmd.SilenceUsage = true, true
-		cmd.SetArgs([]string{flag, "127.0.0.1:2"})
+		cmd := Command()
+		cmd.SetArgs([]string{"health", flag, "127.0.0.1:2"})
 		if err := cmd.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), "no active controller at "+want) {
 			t.Errorf("%s: %v, want a check of the quorum at %s", flag, err, want)
 		}

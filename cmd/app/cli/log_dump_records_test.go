@@ -19,8 +19,21 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
+// printedRecord is a record of `skiff log dump -o json`.
+type printedRecord struct {
+	Offset      int64
+	TimestampMs int64 `json:"timestamp_ms"`
+	Key, Value  []byte
+	Headers     []printedHeader
+}
+
+type printedHeader struct {
+	Key   string
+	Value []byte
+}
+
 // batchOfEachCodec returns five batches of two records, from offset 0 on.
-func batchOfEachCodec(t *testing.T) (batches []byte, want []dumpedRecord) {
+func batchOfEachCodec(t *testing.T) (batches []byte, want []printedRecord) {
 	t.Helper()
 	for codec := recordbatch.CodecNone; codec <= recordbatch.CodecZstd; codec++ {
 		offset := int64(len(want))
@@ -33,8 +46,8 @@ func batchOfEachCodec(t *testing.T) (batches []byte, want []dumpedRecord) {
 		}
 		batches = append(batches, batch...)
 		want = append(want,
-			dumpedRecord{Offset: offset, TimestampMs: 1000, Key: []byte("k\x1b"), Value: []byte{0xff, 0}, Headers: []dumpedHeader{{"h", []byte("v")}, {"n", nil}}},
-			dumpedRecord{Offset: offset + 1, TimestampMs: 2000, Key: []byte{}, Headers: []dumpedHeader{}})
+			printedRecord{Offset: offset, TimestampMs: 1000, Key: []byte("k\x1b"), Value: []byte{0xff, 0}, Headers: []printedHeader{{"h", []byte("v")}, {"n", nil}}},
+			printedRecord{Offset: offset + 1, TimestampMs: 2000, Key: []byte{}, Headers: []printedHeader{}})
 	}
 	return batches, want
 }
@@ -61,9 +74,9 @@ func TestLogDumpPrintsEveryByteOfTheRecords(t *testing.T) {
 	}
 	for _, path := range []string{saveTail(t, t.TempDir(), true, batches), replica} {
 		code, stdout, stderr := skiff(t, "log", "dump", path, "-o", "json")
-		var got []dumpedRecord
+		var got []printedRecord
 		for line := range strings.Lines(stdout) {
-			var r dumpedRecord
+			var r printedRecord
 			if err := json.Unmarshal([]byte(line), &r); err != nil {
 				t.Fatal(err)
 			}

@@ -15,13 +15,6 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// brokersFinder is like finderOf, with only --bootstrap-server.
-func brokersFinder(c *brokerdtest.Cluster) *finder {
-	f := finderOf(c.Quorum)
-	f.controllers, f.bootstrap = nil, []string{c.Broker(1).Addr(0).String()}
-	return f
-}
-
 func fillTopic(t *testing.T, c *brokerdtest.Cluster, topic string, records int, options ...kgo.Opt) {
 	t.Helper()
 	cl := c.Client(options...)
@@ -40,17 +33,17 @@ func TestDeniedColumnsAreLeftOutWithANote(t *testing.T) {
 		c.CreateTopic("orders", 1, 1, map[string]*string{"retention.ms": new("-1")})
 		c.CreateTopic("payroll", 1, 1, nil)
 		fillTopic(t, c, "orders", 7)
-		f := brokersFinder(c)
+		k := brokersTool(c)
 		expect := func(out, pattern string) {
 			t.Helper()
 			if !regexp.MustCompile(pattern).MatchString(out) {
 				t.Errorf("the output does not match %q:\n%s", pattern, out)
 			}
 		}
-		expect(expectExit(t, f.topicDescribe(), "orders", exit.CodeOK, "retention.ms=-1"), `orders-0 +1 +1 +1 +0 +7 +511 B\n`)
-		expect(expectExit(t, f.topicList(), "", exit.CodeOK, "SIZE"), `orders +1 +1 +0 +0 +511 B\n`)
-		expect(expectExit(t, f.brokerList(), "", exit.CodeOK, "FREE"), `1 +active +- +2 +2 +0 +511 B +[\d.]+ .iB \(\d+%\)\n`)
-		expectExit(t, f.brokerDescribe(), "1", exit.CodeOK, "leader, 511 B")
+		expect(expectExit(t, k.command("topic describe"), "orders", exit.CodeOK, "retention.ms=-1"), `orders-0 +1 +1 +1 +0 +7 +511 B\n`)
+		expect(expectExit(t, k.command("topic list"), "", exit.CodeOK, "SIZE"), `orders +1 +1 +0 +0 +511 B\n`)
+		expect(expectExit(t, k.command("broker list"), "", exit.CodeOK, "FREE"), `1 +active +- +2 +2 +0 +511 B +[\d.]+ .iB \(\d+%\)\n`)
+		expectExit(t, k.command("broker describe"), "1", exit.CodeOK, "leader, 511 B")
 
 		admin := kadm.NewClient(c.Client())
 		defer admin.Close()
@@ -63,14 +56,14 @@ func TestDeniedColumnsAreLeftOutWithANote(t *testing.T) {
 			c.AwaitSame()
 		}
 		onlyForOthers(kadm.NewACLs().Topics("payroll"))
-		expectExit(t, brokersFinder(c).brokerWait(), "1", exit.CodeFailed, "cannot check the replicas of topic payroll")
-		expect(expectExit(t, f.topicDescribe(), "orders payroll", exit.CodeFailed, "payroll: TOPIC_AUTHORIZATION_FAILED"), "orders-0")
+		expectExit(t, brokersTool(c).command("broker wait"), "1", exit.CodeFailed, "cannot check the replicas of topic payroll")
+		expect(expectExit(t, k.command("topic describe"), "orders payroll", exit.CodeFailed, "payroll: TOPIC_AUTHORIZATION_FAILED"), "orders-0")
 
 		onlyForOthers(kadm.NewACLs().Clusters())
 		const note = "sizes are not shown, because they need Describe on the cluster"
 		for _, out := range []string{
-			expectExit(t, f.topicDescribe(), "orders", exit.CodeOK, note), expectExit(t, f.topicList(), "", exit.CodeOK, note),
-			expectExit(t, f.brokerList(), "", exit.CodeOK, note), expectExit(t, f.brokerDescribe(), "1", exit.CodeOK, note),
+			expectExit(t, k.command("topic describe"), "orders", exit.CodeOK, note), expectExit(t, k.command("topic list"), "", exit.CodeOK, note),
+			expectExit(t, k.command("broker list"), "", exit.CodeOK, note), expectExit(t, k.command("broker describe"), "1", exit.CodeOK, note),
 		} {
 			if strings.Contains(out, "SIZE") || strings.Contains(out, "payroll") || strings.Count(out, note) != 1 {
 				t.Errorf("want one note, and nothing that is denied:\n%s", out)

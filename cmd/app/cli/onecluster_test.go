@@ -2,18 +2,12 @@ package cli
 
 import (
 	"context"
-	"io"
 	"net"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
-	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -22,41 +16,17 @@ import (
 // slowNodeGrace is the delay that a command allows for a silent node.
 const slowNodeGrace = 200 * time.Millisecond
 
-// finderOf returns a finder with the addresses of all nodes of a cluster in a bubble.
-func finderOf(c *quorumtest.Cluster) *finder {
-	f := &finder{dial: c.Net.Host("tool").Dial, timeout: 10 * time.Second, format: output.Table, stderr: io.Discard}
-	for _, n := range c.Nodes {
-		f.controllers = append(f.controllers, n.Addr)
-	}
-	return f
-}
-
-// expectExit runs a command, and checks its exit code and that its output contains text. It returns the output.
-func expectExit(t *testing.T, cmd *cobra.Command, args string, code int, text string) string {
-	t.Helper()
-	var out, stdout strings.Builder
-	cmd.SilenceErrors, cmd.SilenceUsage = true, true
-	cmd.SetArgs(strings.Fields(args))
-	cmd.SetOut(io.MultiWriter(&out, &stdout))
-	cmd.SetErr(&out)
-	if got := config.Report(&out, "skiff", cmd.ExecuteContext(t.Context())); got != code || !strings.Contains(out.String(), text) {
-		t.Errorf("%s %s: exit code %d, want %d with %q\n%s", cmd.Name(), args, got, code, text, &out)
-	}
-	expectNarrow(t, cmd.Name(), strings.Fields(args), stdout.String())
-	return out.String()
-}
-
-// mistypedFinder is like finderOf, but its third address leads to the other cluster.
-func mistypedFinder(own, other *quorumtest.Cluster) *finder {
-	f := finderOf(own)
-	f.controllers[2] = "typo:9093"
-	f.dial = func(ctx context.Context, address string) (net.Conn, error) {
+// mistypedTool is like toolOf, but its third address leads to the other cluster.
+func mistypedTool(own, other *quorumtest.Cluster) *tool {
+	k := toolOf(own)
+	k.controllers[2] = "typo:9093"
+	k.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		if address == "typo:9093" {
 			return other.Net.Host("tool").Dial(ctx, other.Nodes[0].Addr)
 		}
 		return own.Net.Host("tool").Dial(ctx, address)
 	}
-	return f
+	return k
 }
 
 func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
@@ -71,18 +41,15 @@ func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
 		for _, n := range own.Nodes {
 			own.Net.Delay(n.Name, "tool", 2*slowNodeGrace) // the wrong cluster responds long before the right one
 		}
-		for args, command := range map[string]func(*finder) *cobra.Command{
-			"101": (*finder).quorumRemove, "103": (*finder).quorumReplace, "--to 102": (*finder).quorumTransfer,
-			"--voters 101@c1:9093": (*finder).quorumApply, "orders --yes": (*finder).topicDelete, "orders --dry-run": (*finder).topicDelete,
+		refusal := "typo:9093 to cluster " + other.Nodes[0].Status().ClusterID
+		for _, line := range []string{
+			"quorum remove 101", "quorum replace 103", "quorum transfer --to 102", "quorum apply --voters 101@c1:9093",
+			"topic delete orders --yes", "topic delete orders --dry-run",
 		} {
-			expectExit(t, command(mistypedFinder(own, other)), args, exit.CodeRefused, "typo:9093 to cluster "+other.Nodes[0].Status().ClusterID)
+			expectExit(t, mistypedTool(own, other).command(line), "", exit.CodeRefused, refusal)
 		}
-		expectExit(t, mistypedFinder(own, other).quorumStatus(), "", exit.CodeUnhealthy, "typo:9093 belongs to cluster")
-		report, err := mistypedFinder(own, other).examine(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		checkCause(t, report.Problems, finding.WrongCluster, "correct the address")
+		expectExit(t, mistypedTool(own, other).command("quorum status"), "", exit.CodeUnhealthy, "typo:9093 belongs to cluster")
+		checkCause(t, mistypedTool(own, other), finding.WrongCluster, "correct the address")
 	})
 }
 
@@ -91,14 +58,16 @@ func TestClusterThatRespondsLateIsNeverUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own, other := quorumtest.New(t, 3, nil), quorumtest.New(t, 1, nil)
 		other.Net.Delay("c1", "tool", 2*slowNodeGrace)
-		f := mistypedFinder(own, other)
+		f := mistypedTool(own, other).session()
 		for range 2 { // a command may make several clients
 			c, _, err := f.quorum(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			own.Stop()
-			if _, err := f.activeMembership(t.Context(), c); err == nil {
+			ctx, cancel := context.WithTimeout(t.Context(), f.timeout)
+			_, err = c.ActiveStatus(ctx)
+			if cancel(); err == nil {
 				t.Error("the client has used the other cluster")
 			}
 			c.Close()
@@ -117,7 +86,7 @@ func TestCommandsRefuseAddressesOfTwoQuorums(t *testing.T) {
 		}
 		own.Crash(own.Nodes[2])
 		own.Await("two active controllers", func() bool { return own.Active() != nil && other.Active() != nil })
-		expectExit(t, mistypedFinder(own, other).quorumRemove(), "103", exit.CodeRefused, "two quorums")
+		expectExit(t, mistypedTool(own, other).command("quorum remove"), "103", exit.CodeRefused, "two quorums")
 	})
 }
 
@@ -128,7 +97,7 @@ func TestMissingNodesBarelyDelayACommand(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		check := func(what string, limit time.Duration) {
 			start := time.Now()
-			tool, _, err := finderOf(c).quorum(t.Context())
+			tool, _, err := toolOf(c).session().quorum(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -34,22 +34,24 @@ type profileChoice struct {
 	notes []string
 }
 
-// profileFlag adds --profile, and makes the command and its subcommands choose their profile before they run.
+// profileFlag adds --profile to a command and its subcommands.
 func (f *finder) profileFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().StringVar(&f.profile, "profile", "", "use the addresses and the client file of the profile with this `NAME` (env SKIFF_PROFILE)")
 	cobra.CheckErr(cmd.RegisterFlagCompletionFunc("profile", completeProfile)) // fails only if the flag does not exist
-	cmd.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
-		choice, err := f.chooseProfile(cmd)
-		if choice.name != "" && err == nil {
-			choice.notes = append(choice.notes, f.applyProfile(cmd, choice)...)
-		}
-		f.reportProfile = sync.OnceValue(func() error {
-			for _, note := range choice.notes {
-				cmd.PrintErrln(note)
-			}
-			return err
-		})
+}
+
+// useProfile chooses and applies the profile before the command runs. checkProfile reports the result.
+func (f *finder) useProfile(cmd *cobra.Command) {
+	choice, err := f.chooseProfile(cmd)
+	if choice.name != "" && err == nil {
+		choice.notes = append(choice.notes, f.applyProfile(cmd, choice)...)
 	}
+	f.reportProfile = sync.OnceValue(func() error {
+		for _, note := range choice.notes {
+			cmd.PrintErrln(note)
+		}
+		return err
+	})
 }
 
 // checkProfile must precede each use of the addresses or the credentials. Its first call prints the profile. Commands

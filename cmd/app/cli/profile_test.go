@@ -146,7 +146,7 @@ func TestCommandsThatChangeSomethingPrintTheProfile(t *testing.T) {
 		"topic list": false, "security review": false, "history": false,
 	} {
 		_, stdout, stderr := skiff(t, strings.Fields(line+" --timeout 1ms -o json")...)
-		if n := strings.Count(stderr, "using profile prod\n"); n != boolToInt(prints) || stdout != "" {
+		if n := strings.Count(stderr, "using profile prod\n"); n > 1 || (n == 1) != prints || stdout != "" {
 			t.Errorf("%s printed the profile %d times\n%s%s", line, n, stdout, stderr)
 		}
 	}

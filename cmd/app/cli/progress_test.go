@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -23,16 +24,14 @@ import (
 )
 
 // runWithProgress runs a command with -o json, and checks that its standard output is exactly one JSON value.
-func runWithProgress(t *testing.T, f *finder, command func(*finder) *cobra.Command, stderr io.Writer, args ...string) {
+func runWithProgress(t *testing.T, cmd *cobra.Command, stderr io.Writer, args ...string) {
 	t.Helper()
 	var stdout strings.Builder
-	f.format = output.JSON
-	cmd := command(f)
-	cmd.SetArgs(args)
+	cmd.SetArgs(append(args, "-o", "json"))
 	cmd.SetOut(&stdout)
 	cmd.SetErr(output.ProgressOf(stderr))
 	if err := cmd.ExecuteContext(t.Context()); err != nil || !json.Valid([]byte(stdout.String())) {
-		t.Errorf("%s: %v\n%s", cmd.Name(), err, &stdout)
+		t.Errorf("%s: %v\n%s", cmd.Use, err, &stdout)
 	}
 }
 
@@ -69,7 +68,7 @@ func TestMovesShowTheirBytesOnATerminalAndInAPipe(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, plan, heal := stalledMove(t)
 			time.AfterFunc(10*time.Second, heal)
-			runWithProgress(t, finderOf(c.Quorum), (*finder).reassignApply, stderr, plan, "--wait")
+			runWithProgress(t, toolOf(c.Quorum).command("reassign apply"), stderr, plan, "--wait")
 			if p := c.Partition("orders", 0); len(p.Adding) > 0 {
 				t.Errorf("the command has returned, but the partition is %+v", p)
 			}
@@ -85,17 +84,14 @@ func TestWaitFailsForAMoveThatIsLateOrCancelled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, plan, _ := stalledMove(t)
-		f := finderOf(c.Quorum)
-		apply := f.reassignApply()
-		apply.Flags().DurationVar(&f.timeout, "timeout", 0, "")
-		expectExit(t, apply, plan+" --wait --timeout 5s", exit.CodeUnhealthy, "continue in the background: 0 of 1 partitions are done")
-		expectExit(t, finderOf(c.Quorum).reassignList(), "", exit.CodeOK, "50%     200.")
+		expectExit(t, toolOf(c.Quorum).command("reassign apply"), plan+" --wait --timeout 5s", exit.CodeUnhealthy, "continue in the background: 0 of 1 partitions are done")
+		expectExit(t, toolOf(c.Quorum).command("reassign list"), "", exit.CodeOK, "50%     200.")
 		cancelled := make(chan struct{})
 		time.AfterFunc(5*time.Second, func() {
 			defer close(cancelled)
-			expectExit(t, finderOf(c.Quorum).reassignCancel(), "orders-0", exit.CodeOK, "orders-0")
+			expectExit(t, toolOf(c.Quorum).command("reassign cancel"), "orders-0", exit.CodeOK, "orders-0")
 		})
-		expectExit(t, finderOf(c.Quorum).reassignList(), "--wait", exit.CodeFailed, "1 of 1 moves were cancelled or replaced")
+		expectExit(t, toolOf(c.Quorum).command("reassign list"), "--wait", exit.CodeFailed, "1 of 1 moves were cancelled or replaced")
 		<-cancelled
 	})
 }
@@ -109,7 +105,7 @@ func TestBrokerWaitCountsTheReplicasInSync(t *testing.T) {
 		c.Isolate(c.Broker(2))
 		c.AwaitISR("orders", 0, 1)
 		time.AfterFunc(5*time.Second, func() { c.Heal(c.Broker(2)) })
-		runWithProgress(t, finderOf(c.Quorum), (*finder).brokerWait, term.File, "2")
+		runWithProgress(t, toolOf(c.Quorum).command("broker wait"), term.File, "2")
 	})
 	expectFrame(t, term, `\[-{20}\]  0% \(0 of 2 replicas in sync\)  \ds\n    broker 2 is fenced`, "")
 }
@@ -120,9 +116,9 @@ func TestReplaceShowsWhatItWaitsFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
-		f, old := finderOf(c), c.Others(c.Active())[0]
+		k, old := toolOf(c), c.Others(c.Active())[0]
 		n := c.Add(old.ID)
-		runWithProgress(t, f, (*finder).quorumReplace, term.File, ids([]int32{n.ID})+"@"+n.Addr)
+		runWithProgress(t, k.command("quorum replace"), term.File, fmt.Sprint(n.ID, "@", n.Addr))
 	})
 	expectFrame(t, term, `node 10\d  \ds\n    it votes after keeping up for 4s\n$`, "(the change is recorded.*\n)?node 10\\d votes with directory .*\n")
 }
@@ -139,9 +135,8 @@ func TestRestoreShowsItsBytesAndSteps(t *testing.T) {
 		for _, n := range c.Nodes {
 			c.Net.Delay(n.Name, "tool", 300*time.Millisecond)
 		}
-		f := finderOf(c)
-		f.timeout = time.Minute
-		runWithProgress(t, f, (*finder).snapshotRestore, term.File, path, "--voters", "101@c1:9093,102@c2:9093,103@c3:9093")
+		cmd := toolOf(c).command("snapshot restore --timeout 1m")
+		runWithProgress(t, cmd, term.File, path, "--voters", "101@c1:9093,102@c2:9093,103@c3:9093")
 	})
 	expectFrame(t, term, `uploading to node 103  \[#{20}\]  100% (?s:.*)committing  \[#{6}-{14}\]  33% \(1 of 3 nodes\)`, `[^\[]*next: skiff quorum confirm.*\n`)
 }

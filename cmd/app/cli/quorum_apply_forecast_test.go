@@ -47,11 +47,11 @@ func TestApplyDryRunEndsLikeTheRealRun(t *testing.T) {
 				args := test.args(c)
 				time.Sleep(15 * time.Second)
 				before := c.Active().Status().LastIndex
-				expectExit(t, finderOf(c).quorumApply(), args+" --dry-run", test.code, test.text)
+				expectExit(t, toolOf(c).command("quorum apply"), args+" --dry-run", test.code, test.text)
 				if after := c.Active().Status().LastIndex; after != before {
 					t.Errorf("the dry run has written %d entries", after-before)
 				}
-				expectExit(t, finderOf(c).quorumApply(), args, test.code, test.text)
+				expectExit(t, toolOf(c).command("quorum apply"), args, test.code, test.text)
 			})
 		})
 	}
@@ -61,9 +61,9 @@ func TestApplyDryRunChecksAnInit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
-		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 102@c1:9093", exit.CodeRefused, "101")
-		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 101@c1:9093", exit.CodeOK, "init")
-		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "the quorum is not initialised")
+		expectExit(t, toolOf(c).command("quorum apply"), "--dry-run --voters 102@c1:9093", exit.CodeRefused, "101")
+		expectExit(t, toolOf(c).command("quorum apply"), "--dry-run --voters 101@c1:9093", exit.CodeOK, "init")
+		expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "the quorum is not initialised")
 	})
 }
 
@@ -72,13 +72,13 @@ func TestApplyChecksTheVoterLimitFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
-		old := finderOf(c)
+		old := toolOf(c)
 		for i := range int32(controller.MaxVoters) {
 			c.Add(102 + i)
 		}
-		expectExit(t, old.quorumApply(), votersFlag(c.Nodes[2:]...)+" --dry-run", exit.CodeOK, "remove  101")
+		expectExit(t, old.command("quorum apply"), votersFlag(c.Nodes[2:]...)+" --dry-run", exit.CodeOK, "remove  101")
 		for _, flag := range []string{" --dry-run", ""} {
-			expectExit(t, old.quorumApply(), votersFlag(c.Nodes[1:]...)+flag, exit.CodeRefused, "limit of 15 voters")
+			expectExit(t, old.command("quorum apply"), votersFlag(c.Nodes[1:]...)+flag, exit.CodeRefused, "limit of 15 voters")
 		}
 		for target := range c.Active().Image().QuorumVoters() {
 			t.Errorf("the command has started to change node %d", target.ID)

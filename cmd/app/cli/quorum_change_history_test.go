@@ -18,9 +18,9 @@ func TestReplaceWarnsIfTheOnlyCopyOfTheHistoryLeaves(t *testing.T) {
 			c := quorumtest.New(t, voters, nil)
 			c.AwaitSame()
 			time.Sleep(2 * time.Second) // the nodes flush their history
-			f, n := finderOf(c), c.Add(101)
+			k, n := toolOf(c), c.Add(101)
 			for _, flag := range []string{"--dry-run", ""} {
-				out := expectExit(t, f.quorumReplace(), fmt.Sprintf("101@%s %s", n.Addr, flag), exit.CodeOK, "")
+				out := expectExit(t, k.command("quorum replace"), fmt.Sprintf("101@%s %s", n.Addr, flag), exit.CodeOK, "")
 				if strings.Contains(out, "warning: node 101 has the only copy of the history") != want {
 					t.Errorf("%d voters, flag %q: want a warning: %t, got\n%s", voters, flag, want, out)
 				}

@@ -12,11 +12,11 @@ func TestTheQuorumIsHealthyWhenInitReturns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
-		expectExit(t, finderOf(c).quorumInit(), votersFlag(c.Nodes...), exit.CodeOK, "true")
+		expectExit(t, toolOf(c).command("quorum init"), votersFlag(c.Nodes...), exit.CodeOK, "true")
 		if c.Active() == nil {
 			t.Error("no controller is active")
 		}
-		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeOK, "")
+		expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeOK, "")
 	})
 }
 
@@ -24,6 +24,6 @@ func TestAddingAnUnreachableNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
-		expectExit(t, finderOf(c).quorumAdd(), "104@nowhere:9093", exit.CodeRefused, "cannot reach node 104")
+		expectExit(t, toolOf(c).command("quorum add"), "104@nowhere:9093", exit.CodeRefused, "cannot reach node 104")
 	})
 }

@@ -48,16 +48,10 @@ func TestStatusAndMetricsShowTheMembers(t *testing.T) {
 		c.Crash(stopped)
 		learner := c.Add(104)
 		c.Net.Cut(follower.Name, learner.Name) // it stays a learner
-		add := finderOf(c)
-		cmd := add.quorumAdd()
-		cmd.Flags().DurationVar(&add.timeout, "timeout", 0, "")
-		expectExit(t, cmd, "104@c4:9093 --timeout 20s", exit.CodeFailed, "not done yet")
+		expectExit(t, toolOf(c).command("quorum add"), "104@c4:9093 --timeout 20s", exit.CodeFailed, "not done yet")
 		checkMembershipMetrics(t, registries[leader.ID], "change_in_progress=1 failure_tolerance=0 healthy_voters=2 learners=1 voters=3")
-		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "\n    trouble: node 104 cannot reach")
-		wide := finderOf(c)
-		status := wide.quorumStatus()
-		status.Flags().VarP(&wide.format, "output", "o", "")
-		out := expectExit(t, status, "-o wide", exit.CodeUnhealthy, "BEHIND  HEARD")
+		expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "\n    trouble: node 104 cannot reach")
+		out := expectExit(t, toolOf(c).command("quorum status"), "-o wide", exit.CodeUnhealthy, "BEHIND  HEARD")
 		for id, cells := range map[int32]string{
 			leader.ID: `true +0 +- +1.4.0 `, follower.ID: `false +0 +(0s|\d+ms) +1.4.0 `, stopped.ID: `false +- +2\d[.\d]*s +- `,
 			learner.ID: `learner .* false +0 +(0s|\d+ms) +1.4.0 .*cannot reach`,

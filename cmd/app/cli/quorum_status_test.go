@@ -31,6 +31,6 @@ func TestStatusNamesAChangedAddress(t *testing.T) {
 			c.Start(n)
 		}
 		time.Sleep(25 * time.Second)
-		expectExit(t, finderOf(c).quorumStatus(), "", exit.CodeUnhealthy, "`skiff quorum set-address 101@c1:9094`")
+		expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "`skiff quorum set-address 101@c1:9094`")
 	})
 }

@@ -18,7 +18,7 @@ func TestTransferDryRunAcceptsOnlyAHealthyVoter(t *testing.T) {
 		faulty, healthy := c.Others(leader)[0], c.Others(leader)[1]
 		dryRun := func(to int32, code int, text string) {
 			t.Helper()
-			expectExit(t, finderOf(c).quorumTransfer(), fmt.Sprint("--dry-run --to=", to), code, text)
+			expectExit(t, toolOf(c).command("quorum transfer"), fmt.Sprint("--dry-run --to=", to), code, text)
 		}
 		dryRun(999, exit.CodeFailed, "node 999 is not a voter")
 		c.Isolate(faulty) // for the next second, every status still shows it as healthy

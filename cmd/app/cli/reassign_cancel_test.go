@@ -15,7 +15,7 @@ func TestARefusedCancelPrintsTheWayBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 4, nil)
-		f := finderOf(c.Quorum)
+		k := toolOf(c.Quorum)
 		topic := &controllerv1.CreatableTopic{
 			Name: "orders", NumPartitions: -1, ReplicationFactor: -1, Assignments: []*controllerv1.ReplicaAssignment{{BrokerIds: []int32{1, 2}}},
 			Configs: []*controllerv1.TopicConfig{{Key: "min.insync.replicas", Value: new("2")}},
@@ -24,7 +24,7 @@ func TestARefusedCancelPrintsTheWayBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		apply := func(plan string) {
-			cmd := f.reassignApply()
+			cmd := k.command("reassign apply")
 			cmd.SetIn(strings.NewReader(plan))
 			expectExit(t, cmd, "-", exit.CodeOK, "true")
 		}
@@ -33,7 +33,7 @@ func TestARefusedCancelPrintsTheWayBack(t *testing.T) {
 		apply(`[{"topic":"orders","partition":0,"to":[3,4]}]`)
 		c.AwaitISR("orders", 0, 1, 3)
 		const back = `[{"topic":"orders","partition":0,"to":[1,2]}]`
-		expectExit(t, f.reassignCancel(), "orders-0", exit.CodeFailed, "echo '"+back+"' | skiff reassign apply -")
+		expectExit(t, k.command("reassign cancel"), "orders-0", exit.CodeFailed, "echo '"+back+"' | skiff reassign apply -")
 		apply(back)
 		c.Start(c.Broker(2))
 		c.AwaitISR("orders", 0, 1, 2)
@@ -53,6 +53,6 @@ func TestCancelWarnsThatARemovalMovesAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Crash(c.Broker(1)) // so the removal cannot end
-		expectExit(t, finderOf(c.Quorum).reassignCancel(), "--all", exit.CodeOK, "skiff broker remove --cancel 2")
+		expectExit(t, toolOf(c.Quorum).command("reassign cancel"), "--all", exit.CodeOK, "skiff broker remove --cancel 2")
 	})
 }

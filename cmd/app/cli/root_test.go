@@ -179,7 +179,7 @@ func TestConfigPrintShowsSources(t *testing.T) {
 	if code != exit.CodeOK || !strings.Contains(stderr, "num.io.threads") {
 		t.Fatalf("exit %d: %s", code, stderr)
 	}
-	var values []printedValue
+	var values []struct{ Key, Value, Source string }
 	if err := json.Unmarshal([]byte(stdout), &values); err != nil {
 		t.Fatal(err)
 	}

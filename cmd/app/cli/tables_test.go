@@ -180,7 +180,9 @@ func TestEveryTableFitsWithTheValuesOfProduction(t *testing.T) {
 			continue
 		}
 		for _, table := range tablesIn(t, path, nil) {
-			checked += boolToInt(len(table.Head) > 0)
+			if len(table.Head) > 0 {
+				checked++
+			}
 			if err := checkTable(strings.TrimSuffix(filepath.Base(path), ".go"), table); err != nil {
 				t.Errorf("%s: %v", path, err)
 			}

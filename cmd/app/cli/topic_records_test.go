@@ -13,14 +13,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
-	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -47,13 +45,7 @@ func (k topicTool) stream(ctx context.Context, in io.Reader, out io.Writer, args
 }
 
 func (k topicTool) streams(ctx context.Context, in io.Reader, out, errs io.Writer, args ...string) (code int) {
-	f := &finder{dial: k.Quorum.Net.Host("tool").Dial, timeout: 10 * time.Second, format: output.Table}
-	for _, b := range k.Brokers {
-		f.bootstrap = append(f.bootstrap, b.Name+":9092")
-	}
-	cmd := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
-	cmd.PersistentFlags().VarP(&f.format, "output", "o", "")
-	cmd.AddCommand(f.topicProduce(), f.topicConsume(), f.topicTrim())
+	cmd := brokersTool(k.Cluster).command("topic")
 	cmd.SetArgs(args)
 	cmd.SetIn(in)
 	cmd.SetOut(out)

@@ -23,7 +23,6 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
-	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -100,24 +99,21 @@ func damageCoordinator(t *testing.T, c *brokerdtest.Cluster, id string, value []
 // runAdvice runs the command that doctor prints with this verb.
 func runAdvice(t *testing.T, c *brokerdtest.Cluster, verb, more string, text string) {
 	t.Helper()
-	f := finderOf(c.Quorum)
-	report, err := f.examine(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	args := regexp.MustCompile("`skiff txn " + verb + " ([^`]+)`").FindStringSubmatch(fmt.Sprint(doctorTable(report).Lines))
+	k := toolOf(c.Quorum)
+	report := k.output(t, "doctor -o wide")
+	args := regexp.MustCompile("`skiff txn " + verb + " ([^`]+)`").FindStringSubmatch(report)
 	if args == nil {
-		t.Fatalf("doctor does not name `skiff txn %s`: %q", verb, doctorTable(report).Lines)
+		t.Fatalf("doctor does not name `skiff txn %s`: %q", verb, report)
 	}
-	expectExit(t, f.txnResolve(verb == "commit"), args[1]+" --yes "+more, exit.CodeOK, text)
+	expectExit(t, k.command("txn "+verb), args[1]+" --yes "+more, exit.CodeOK, text)
 }
 
 func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := transactionCluster(t, 1, 0)
-		f := finderOf(c.Quorum)
-		expectExit(t, f.txnDescribe(), "lost", exit.CodeFailed, "skiff txn list")
+		k := toolOf(c.Quorum)
+		expectExit(t, k.command("txn describe"), "lost", exit.CodeFailed, "skiff txn list")
 		if _, created := c.Image().TopicByName(fsm.TransactionsTopic); created {
 			t.Errorf("describe has created %s", fsm.TransactionsTopic)
 		}
@@ -125,9 +121,9 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		begin(t, c, "damaged", 1)
 		live := begin(t, c, "live", 0)
 		checkDoctor(t, c, "", "")
-		expectExit(t, f.txnDescribe(), "live", exit.CodeOK, "orders-0")
-		expectExit(t, f.txnList(), "--state ongoing,PREPAREABORT", exit.CodeOK, "live")
-		expectExit(t, f.txnList(), "--state Open", exit.CodeUsage, `"Open" is not a state`)
+		expectExit(t, k.command("txn describe"), "live", exit.CodeOK, "orders-0")
+		expectExit(t, k.command("txn list"), "--state ongoing,PREPAREABORT", exit.CodeOK, "live")
+		expectExit(t, k.command("txn list"), "--state Open", exit.CodeUsage, `"Open" is not a state`)
 
 		c.Crash(c.Broker(1))
 		damageCoordinator(t, c, "lost", nil)
@@ -135,14 +131,14 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		c.Start(c.Broker(1))
 		c.AwaitReady()
 		checkDoctor(t, c, finding.Transaction, "hangs in orders-0 (and 1 more)", "of producer ", "is malformed: transactional_id=damaged")
-		if out := expectExit(t, f.txnHanging(), "", exit.CodeOK, "Blocked"); strings.Count(out, "orders-") != 2 || strings.Contains(out, "live") {
+		if out := expectExit(t, k.command("txn hanging"), "", exit.CodeOK, "Blocked"); strings.Count(out, "orders-") != 2 || strings.Contains(out, "live") {
 			t.Errorf("want the two hanging transactions:\n%s", out)
 		}
-		expectExit(t, f.txnHanging(), "typo", exit.CodeFailed, "skiff topic list")
-		expectExit(t, f.txnResolve(false), "orders-0", exit.CodeUsage, "--start-offset")
-		expectExit(t, f.txnResolve(false), "orders-9 --start-offset 0 --yes", exit.CodeFailed, "orders-9: UNKNOWN_TOPIC_OR_PARTITION")
-		expectExit(t, f.txnResolve(false), "orders-0 --start-offset 7 --yes", exit.CodeFailed, "no open transaction")
-		expectExit(t, f.txnResolve(false), "orders-0 --start-offset 1 --yes", exit.CodeFailed, `state Ongoing, with the transactional id "live"`)
+		expectExit(t, k.command("txn hanging"), "typo", exit.CodeFailed, "skiff topic list")
+		expectExit(t, k.command("txn abort"), "orders-0", exit.CodeUsage, "--start-offset")
+		expectExit(t, k.command("txn abort"), "orders-9 --start-offset 0 --yes", exit.CodeFailed, "orders-9: UNKNOWN_TOPIC_OR_PARTITION")
+		expectExit(t, k.command("txn abort"), "orders-0 --start-offset 7 --yes", exit.CodeFailed, "no open transaction")
+		expectExit(t, k.command("txn abort"), "orders-0 --start-offset 1 --yes", exit.CodeFailed, `state Ongoing, with the transactional id "live"`)
 		if err := live.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 			t.Fatal(err)
 		}
@@ -155,9 +151,8 @@ func TestDoctorNamesHangingTransactionsUntilTheyAreEnded(t *testing.T) {
 		runAdvice(t, c, "commit", "", "orders-1")
 		checkCommitted(t, c, "damaged", "live")
 		checkDoctor(t, c, finding.Refusal, "skiff txn list --state Blocked")
-		f.format = output.JSON
-		expectExit(t, f.txnHanging(), "", exit.CodeOK, "[]")
-		if out := expectExit(t, f.txnList(), "--state Blocked", exit.CodeOK, `"transactional_id": "damaged"`); strings.Contains(out, "live") {
+		expectExit(t, k.command("txn hanging"), "-o json", exit.CodeOK, "[]")
+		if out := expectExit(t, k.command("txn list"), "--state Blocked -o json", exit.CodeOK, `"transactional_id": "damaged"`); strings.Contains(out, "live") {
 			t.Errorf("want only the blocked id:\n%s", out)
 		}
 	})
@@ -176,11 +171,11 @@ func TestTransactionOfAMissingCoordinatorIsNotEnded(t *testing.T) {
 			partition = 1
 		}
 		args := fmt.Sprintf("orders-%d --start-offset %d --yes", partition, partition)
-		f := finderOf(c.Quorum)
-		expectExit(t, f.txnResolve(false), args, exit.CodeFailed, "does not hang")
+		k := toolOf(c.Quorum)
+		expectExit(t, k.command("txn abort"), args, exit.CodeFailed, "does not hang")
 		c.Crash(coordinator)
 		time.Sleep(17 * time.Minute)
-		expectExit(t, f.txnResolve(false), args, exit.CodeFailed, "cannot ask the transaction coordinator")
+		expectExit(t, k.command("txn abort"), args, exit.CodeFailed, "cannot ask the transaction coordinator")
 		checkDoctor(t, c, finding.NodeDown, "is fenced", "longer than transaction.max.timeout.ms", "cannot check whether old transactions hang")
 	})
 }
@@ -195,7 +190,7 @@ func TestTransactionOfAHiddenIDIsNotEnded(t *testing.T) {
 		if _, err := kadm.NewClient(c.Client()).CreateACLs(t.Context(), acl); err != nil {
 			t.Fatal(err)
 		}
-		expectExit(t, finderOf(c.Quorum).txnResolve(false), "orders-0 --start-offset 0 --yes", exit.CodeFailed, "Describe on all transactional ids")
+		expectExit(t, toolOf(c.Quorum).command("txn abort"), "orders-0 --start-offset 0 --yes", exit.CodeFailed, "Describe on all transactional ids")
 		checkDoctor(t, c, "", "", "cannot check whether old transactions hang")
 	})
 }
