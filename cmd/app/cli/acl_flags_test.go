@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/fsm"
 )
 
 func TestACLFlagsOfKafkaAreExpanded(t *testing.T) {
@@ -33,5 +35,38 @@ func TestACLFlagsOfKafkaAreExpanded(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
+	}
+}
+
+// The values listed in the help are exactly the values that are accepted.
+func TestACLHelpListsAllValues(t *testing.T) {
+	for enumeration, list := range aclWords {
+		words := strings.Split(list, ", ")
+		known := map[int32]bool{}
+		for _, word := range words {
+			n, ok := fsm.ACLNumber(enumeration, word)
+			if !ok || known[n] {
+				t.Errorf("%q is an invalid or duplicate %s", word, enumeration)
+			}
+			known[n] = true
+		}
+		for n := int32(3); known[n] || n <= int32(len(words)); n++ {
+			if !known[n] {
+				t.Errorf("%s %d is not in the list", enumeration, n)
+			}
+		}
+	}
+}
+
+// Each operation gets its own entry. The cluster resource needs no name, and omitted filter flags match everything.
+func TestEntriesAreReadFromFlags(t *testing.T) {
+	a := aclFlags{resource: "cluster", principal: "User:a", operations: []string{"create", "alter"}, permission: "deny"}
+	entries, err := a.entries()
+	if err != nil || len(entries) != 2 || aclText(entries[1]) != "deny User:a from * to alter cluster literal kafka-cluster" {
+		t.Errorf("%v %v", entries, err)
+	}
+	filters, err := (&aclFlags{name: "x", pattern: "match"}).filters()
+	if err != nil || len(filters) != 1 || filters[0].GetResourceType() != 1 || filters[0].GetPatternType() != 2 || filters[0].GetOperation() != 1 || filters[0].Principal != nil {
+		t.Errorf("%v %v", filters, err)
 	}
 }

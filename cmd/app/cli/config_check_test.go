@@ -21,3 +21,10 @@ func TestConfigCheckLoadsEveryCertificate(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningsAboutKeysAreEscaped(t *testing.T) {
+	_, _, warning := skiff(t, "config", "print", "brokerd", "--set", "ssl.a\x1b]0;title\a\u009b=1")
+	if strings.ContainsAny(warning, "\x1b\a\u009b") || !strings.Contains(warning, `\u001b`) {
+		t.Errorf("got %q", warning)
+	}
+}

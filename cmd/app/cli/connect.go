@@ -7,159 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/user"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
-	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
-	"github.com/skiffmq/skiff/cmd/app/text/output"
-	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/internal/tlsfiles"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
-
-// finder holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:
-// --bootstrap-server and --controllers, --config, --data, SKIFF_CONTROLLERS, SKIFF_DATA, and ./skiff-data. If a profile
-// applies, it fills bootstrap, controllers and commandConfig before the command runs.
-type finder struct {
-	bootstrap     []string
-	controllers   []string
-	data          string
-	dataFlag      func() bool // reports whether --data was given
-	config        string
-	commandConfig string
-	timeout       time.Duration
-	format        output.Format
-	asOf          string // value of --as-of; empty means now
-	stderr        io.Writer
-	// profile is the name of the profile in use, or empty. reportProfile is called through checkProfile.
-	profile       string
-	reportProfile func() error
-	// found are the addresses of the quorum that needQuorum has got from the brokers.
-	found []string
-	// clusterID is set by the first connection, so that all clients of one command use the same cluster.
-	clusterID string
-	// clientID is the client id that brokers see. It may be empty.
-	clientID string
-	// dial is nil, unless [WithDial] replaces TCP.
-	dial tlsfiles.DialFunc
-}
-
-// errNoCluster is returned when no flag, variable or default directory identifies a cluster.
-var errNoCluster = exit.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA), --config or --profile", "no cluster was specified, and %s contains no local cluster", dataDefault())
-
-// addFinder adds the shared flags to a command and its subcommands.
-func addFinder(cmd *cobra.Command) *finder {
-	f := &finder{format: output.Table, stderr: io.Discard}
-	flags := cmd.PersistentFlags()
-	flags.StringSliceVar(&f.bootstrap, "bootstrap-server", nil, "addresses of brokers, as `host:port,...`")
-	flags.StringSliceVar(&f.controllers, "controllers", nil, "addresses of quorum nodes, as `host:port,...` (env SKIFF_CONTROLLERS)")
-	flags.StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
-	flags.StringVarP(&f.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
-	f.commandConfigFlag(flags)
-	f.profileFlag(cmd)
-	cmd.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
-		f.dial, _ = cmd.Context().Value(dialKey{}).(tlsfiles.DialFunc)
-		f.useProfile(cmd)
-	}
-	f.timeout = 10 * time.Second
-	flags.Var((*timeoutFlag)(&f.timeout), "timeout", "time limit for the whole command")
-	flags.VarP(&f.format, "output", "o", "output format")
-	f.dataFlag = func() bool { return flags.Changed("data") }
-	return f
-}
-
-// addresses holds the endpoints of a cluster. Either list may be empty.
-type addresses struct {
-	brokers, controllers []string
-	tlsBrokers           []string // the SSL listeners of a secure local cluster
-	local                bool     // the addresses are from the directory of `skiff up`
-}
-
-// localFinder returns a finder for the local cluster in a directory.
-func localFinder(data string, timeout time.Duration) *finder {
-	return &finder{data: data, dataFlag: func() bool { return true }, timeout: timeout, stderr: io.Discard}
-}
-
-// find returns the addresses of the cluster.
-func (f *finder) find() (addresses, error) {
-	if err := f.checkProfile(); err != nil {
-		return addresses{}, err
-	}
-	if len(f.bootstrap) > 0 || len(f.controllers) > 0 {
-		return addresses{brokers: f.bootstrap, controllers: slices.Concat(f.controllers, f.found)}, nil
-	}
-	if f.config != "" {
-		return f.fromConfig()
-	}
-	if controllers := os.Getenv("SKIFF_CONTROLLERS"); controllers != "" && !f.dataFlag() {
-		return addresses{controllers: strings.Split(strings.ReplaceAll(controllers, " ", ""), ",")}, nil
-	}
-	state, err := localcluster.ReadState(f.data)
-	if err == nil {
-		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum), tlsBrokers: state.TLSAddresses(), local: true}, nil
-	}
-	if errors.Is(err, os.ErrNotExist) && !f.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
-		if inContainerImage() {
-			return containerAddresses()
-		}
-		return addresses{}, errNoCluster
-	}
-	if errors.Is(err, os.ErrNotExist) {
-		return addresses{}, exit.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", f.data)
-	}
-	return addresses{}, err
-}
-
-// checkRunning fails for a local cluster that is stopped. Another cluster may be using its ports.
-func (f *finder) checkRunning() error {
-	if found, err := f.find(); err != nil || !found.local || !localcluster.IsStopped(f.data) {
-		return nil // the caller reports the error of find
-	}
-	return exit.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data, SKIFF_DATA or --profile", f.data),
-		"the cluster in %s is not running", f.data)
-}
-
-// knownControllers returns the quorum's addresses, or nil if no cluster can be found.
-func (f *finder) knownControllers() []string {
-	found, err := f.find()
-	if err != nil {
-		return nil // the addresses are optional for the caller
-	}
-	return found.controllers
-}
-
-// fromConfig reads the quorum's addresses from a node's configuration file. It tries both roles.
-func (f *finder) fromConfig() (addresses, error) {
-	var first error
-	for _, role := range []config.Role{config.RoleBroker, config.RoleQuorum} {
-		values, err := config.Load(role, config.Input{File: f.config, FileGiven: true, Env: os.Environ()})
-		if err != nil {
-			first = errors.Join(first, err)
-			continue
-		}
-		if servers := values.BootstrapServers(); len(servers) > 0 {
-			return addresses{controllers: servers}, nil
-		}
-		return addresses{}, exit.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers", f.config)
-	}
-	return addresses{}, first
-}
-
-// withTimeout returns the command's context, limited by --timeout.
-func (f *finder) withTimeout(cmd *cobra.Command) (context.Context, context.CancelFunc) {
-	f.stderr = cmd.ErrOrStderr()
-	return context.WithTimeout(cmd.Context(), f.timeout)
-}
 
 // needQuorum asks the brokers for the quorum's addresses, if the flags name only brokers. Requests that brokers serve
 // still go to them, because the user's login and ACLs apply there.

@@ -160,11 +160,3 @@ func listenForConsole(address string, inherited uint) (net.Listener, error) {
 	}
 	return listener, nil
 }
-
-// clusterName returns a name that is easier to recognise than the cluster id, or "".
-func (f *finder) clusterName() string {
-	if found, err := f.find(); err == nil && found.local {
-		return cmp.Or(f.profile, "local")
-	}
-	return f.profile
-}

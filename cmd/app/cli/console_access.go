@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,10 +14,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skiffmq/skiff/cmd/app/console"
+	"github.com/skiffmq/skiff/cmd/app/console/login"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
@@ -43,7 +42,7 @@ func addConsoleAccess(flags *pflag.FlagSet) *consoleAccess {
 // open completes the settings for a listener. It fails if the console would be unsafe, or if no user could log in.
 func (a *consoleAccess) open(ctx context.Context, cluster *inspect.Cluster, address net.Addr, stderr io.Writer) (err error) {
 	a.Logger = config.Logging{Level: "info"}.Logger(stderr, "console")
-	if a.Users.Password, err = consolePassword(); err != nil {
+	if a.Users.Password, err = login.AdminPassword(); err != nil {
 		return err
 	}
 	if (a.certFile == "") != (a.keyFile == "") {
@@ -86,17 +85,4 @@ func (a *consoleAccess) url(address net.Addr) string {
 		u.Scheme = "https"
 	}
 	return u.String()
-}
-
-// consolePassword returns the password of the user admin, or "". No flag takes it, because other users can read flags.
-func consolePassword() (fsm.Secret, error) {
-	password, file := os.Getenv("SKIFF_CONSOLE_PASSWORD"), os.Getenv("SKIFF_CONSOLE_PASSWORD_FILE")
-	if password != "" || file == "" {
-		return fsm.Secret(password), nil
-	}
-	data, err := os.ReadFile(file)
-	if password = strings.TrimSpace(string(data)); password == "" {
-		return "", exit.Usage("write the password into the file", "SKIFF_CONSOLE_PASSWORD_FILE %s: %v", file, cmp.Or(err, errors.New("it is empty")))
-	}
-	return fsm.Secret(password), nil
 }

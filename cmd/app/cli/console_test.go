@@ -11,21 +11,6 @@ import (
 )
 
 func TestCommandsOfTheConsoleNameItsCluster(t *testing.T) {
-	t.Setenv("SKIFF_CONTROLLERS", "")
-	t.Setenv("SKIFF_DATA", "")
-	for want, f := range map[string]*finder{
-		"":                       localFinder("skiff-data", 0),
-		"--data '/my data'":      localFinder("/my data", 0),
-		"--config /b.properties": {config: "/b.properties"},
-		"--profile prod":         {profile: "prod", controllers: []string{"c:1"}, commandConfig: "/ops"},
-		"--bootstrap-server b:1 --controllers c:1,c:2 --command-config /app": {
-			bootstrap: []string{"b:1"}, controllers: []string{"c:1", "c:2"}, commandConfig: "/app",
-		},
-	} {
-		if got := strings.Join(f.clusterFlags(), " "); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
 	aim := aimAt([]string{"--profile", "prod"})
 	if got := aim(advice.Command("group delete", "it's --data x | skiff -- y", "--dry-run").Quoted()); len(got) != 7 || got[6] != "prod" {
 		t.Errorf("with flags inside a name: got %q", got)

@@ -119,21 +119,9 @@ func createUsers(ctx context.Context, quorum *client.Client, users []config.Scra
 // containerConsoleAddress returns "" unless the console has a password. A published port reaches the container from
 // outside its loopback, so the variable that starts the console is also its login.
 func containerConsoleAddress() (string, error) {
-	password, err := consolePassword()
+	password, err := login.AdminPassword()
 	if err != nil || password == "" {
 		return "", err
 	}
 	return cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), ":9600"), login.Users{Password: password}.Check()
-}
-
-// inContainerImage reports whether this process runs in Skiff's container image, which sets the variable.
-func inContainerImage() bool { return os.Getenv("SKIFF_CONTAINER") != "" }
-
-// containerAddresses returns the addresses of the quorum that this container belongs to.
-func containerAddresses() (addresses, error) {
-	c, err := config.LoadRunningContainer("/", os.Environ())
-	if err != nil {
-		return addresses{}, err
-	}
-	return addresses{controllers: c.Nodes()[0].BootstrapServers}, nil
 }

@@ -162,11 +162,11 @@ func bundleTable(path string, size int, m bundle.Manifest) output.Rows {
 			incomplete.add(file.Name, warning)
 		}
 	}
-	for _, reason := range missing.causes {
-		table.Add("missing", strings.Join(missing.items[reason], ", ")+": "+reason)
+	for _, line := range missing.lines() {
+		table.Add("missing", line)
 	}
-	for _, warning := range incomplete.causes {
-		table.Add("note", strings.Join(incomplete.items[warning], ", ")+": "+warning)
+	for _, line := range incomplete.lines() {
+		table.Add("note", line)
 	}
 	return table
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
-	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -61,15 +60,4 @@ func TestDoctorChecksBrokersWithoutAController(t *testing.T) {
 		checkDoctor(t, c, finding.NoMajority, "have lost their disks", "waiting for a controller: 1\n")
 		expectExit(t, toolOf(q).command("quorum apply"), votersFlag(q.Nodes...)+" --dry-run", exit.CodeRefused, "brokers of the existing cluster")
 	})
-}
-
-func TestDoctorNamesTheCommandsOfALocalCluster(t *testing.T) {
-	for state, want := range map[string]string{
-		localcluster.Stopped: "restart", localcluster.Failed: "restart", localcluster.Paused: "resume", localcluster.Running: "heal",
-	} {
-		fixes := localFixesOf([]localcluster.Node{{Name: "x", ID: 103, Role: localcluster.Quorum, View: localcluster.View{State: state}, Isolated: true}}, []string{"--data", "d"})
-		if want := "skiff node " + want + " x --data d"; fixes.Nodes[103].Command.String() != want || fixes.Cluster.Fix != fixes.Nodes[103].Fix {
-			t.Errorf("%s: got %+v, want %s for the node and the cluster", state, fixes, want)
-		}
-	}
 }

@@ -3,21 +3,12 @@ package cli
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 )
-
-// firstError returns the first non-nil error.
-func firstError(errs ...error) error {
-	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
-		return errs[i]
-	}
-	return nil
-}
 
 // The limits of an error that lists failed items.
 const causesMax, itemsPerCauseMax = 5, 3
@@ -39,6 +30,14 @@ func (b *failedItems) add(item, cause string) {
 }
 
 func (b *failedItems) isEmpty() bool { return len(b.causes) == 0 }
+
+// lines returns one line for each cause, with all its items.
+func (b *failedItems) lines() (lines []string) {
+	for _, cause := range b.causes {
+		lines = append(lines, strings.Join(b.items[cause], ", ")+": "+cause)
+	}
+	return lines
+}
 
 // text returns for example "a-0, a-3, a-6 and 20 more: broker 1 is down; b-0: no such topic".
 func (b *failedItems) text() string {

@@ -4,17 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 func TestRefusalsNameTheNextStep(t *testing.T) {
 	refusal := func(code controllerv1.ErrorCode) *controllerv1.Error {
 		return &controllerv1.Error{Code: code, Message: "no"}
 	}
-	invalid := refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST)
-	broker := configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, name: "77"}
 	for _, c := range []struct {
 		asked   string
 		refused itemOutcome
@@ -26,15 +22,10 @@ func TestRefusalsNameTheNextStep(t *testing.T) {
 		{"feature upgrade x=9", item("feature x", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION)), "skiff feature list"},
 		{"topic create a/b", item("topic a/b", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION)), "another name"},
 		{"topic alter orders --partitions 1", item("topic orders", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS)), "skiff topic describe"},
-		{"quota set user a x=1", quotaItem(fsm.QuotaEntity{}, invalid), "skiff quota set --help"},
-		{"config set broker 77 log.retention.ms=1", broker.item(invalid), "skiff broker list"},
 	} {
 		if !strings.Contains(c.refused.fix, c.fix) {
 			t.Errorf("%s: the next step is %q, want %q in it", c.asked, c.refused.fix, c.fix)
 		}
-	}
-	if done := quotaItem(fsm.QuotaEntity{}, nil); !done.Done || done.fix != "" {
-		t.Errorf("a quota that is set: %+v", done)
 	}
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -23,7 +24,7 @@ func checkEmpty(ctx context.Context, admin *inspect.Admin, name string) error {
 	g, err := admin.DescribeGroup(ctx, name)
 	switch {
 	case err != nil || g.Err != nil:
-		return firstError(err, g.Err)
+		return cmp.Or(err, g.Err)
 	case g.State != lag.StateEmpty:
 		return kerr.NonEmptyGroup
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -54,6 +55,6 @@ func deleteGroup(ctx context.Context, admin *inspect.Admin, name string, dryRun 
 	}
 	return admin.RetryDial(ctx, func() error {
 		resp, err := admin.DeleteGroup(ctx, name)
-		return firstError(err, resp.Err)
+		return cmp.Or(err, resp.Err)
 	})
 }

@@ -51,7 +51,7 @@ The command needs Describe on the group and its topics. LAG TIME also needs Read
 			if len(groups) > 0 {
 				err = v.print(cmd.OutOrStdout(), f.format, groups)
 			}
-			return firstError(err, failed)
+			return cmp.Or(err, failed)
 		},
 	}
 	cmd.Flags().BoolVar(&v.members, "members", false, "show a row for each member, with its lag and its assignment")

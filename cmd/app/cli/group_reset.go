@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -218,7 +219,7 @@ func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, e
 	topics := slices.Sorted(maps.Keys(r.named))
 	start, err := admin.ListStartOffsets(ctx, topics...)
 	end, endErr := admin.ListEndOffsets(ctx, topics...)
-	if err := firstError(err, endErr, r.listError(start), r.listError(end)); err != nil {
+	if err := cmp.Or(err, endErr, r.listError(start), r.listError(end)); err != nil {
 		return nil, err
 	}
 	chosen := end
@@ -230,8 +231,8 @@ func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, e
 		if err != nil {
 			return nil, err
 		}
-		if chosen, err = admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics...); firstError(err, r.listError(chosen)) != nil {
-			return nil, firstError(err, r.listError(chosen))
+		if chosen, err = admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics...); cmp.Or(err, r.listError(chosen)) != nil {
+			return nil, cmp.Or(err, r.listError(chosen))
 		}
 	}
 	targets := kadm.Offsets{}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -41,7 +42,7 @@ func (f *finder) watchGroups(cmd *cobra.Command, names []string, v groupView) er
 		r, err := monitor.Describe(limited, names)
 		cancel()
 		groups, failed := splitGroups(r.Value)
-		switch err = firstError(err, failed); {
+		switch err = cmp.Or(err, failed); {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil && first:

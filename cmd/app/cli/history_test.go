@@ -8,24 +8,9 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
-	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
-
-// Invalid moments are usage errors. In particular, an empty --as-of does not mean "now".
-func TestInvalidMomentIsAUsageError(t *testing.T) {
-	for _, args := range [][]string{
-		{"topic", "list", "--as-of", ""}, {"topic", "describe", "x", "--as-of", "soon"}, {"broker", "list", "--as-of", "-1"}, {"explain", "x", "--as-of", ""},
-		{"history", "--since", ""}, {"history", "--until", "-5m"}, {"history", "--since", "9", "--until", "8"}, {"history", "--since", "1h", "--until", "2h"},
-		{"history", "x/y"}, {"history", ""}, {"history", "broker", "one"},
-	} {
-		code, stdout, stderr := skiff(t, append(args, "--controllers", "127.0.0.1:1")...)
-		if code != exit.CodeUsage || stdout != "" || !strings.Contains(stderr, "\nfix: ") {
-			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
-		}
-	}
-}
 
 // The table collapses a topic's partitions, so that they do not bury broker events. The JSON output lists them all.
 func TestPartitionsOfATopicAreOneLine(t *testing.T) {

@@ -223,12 +223,3 @@ func profileDelete() *cobra.Command {
 		},
 	}
 }
-
-// completeProfile offers the names of the profiles to the shell.
-func completeProfile(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-	f, err := profile.Read(profile.Path())
-	if err != nil {
-		return nil, cobra.ShellCompDirectiveError
-	}
-	return f.Names(), cobra.ShellCompDirectiveNoFileComp
-}

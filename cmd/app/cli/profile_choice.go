@@ -169,3 +169,12 @@ func clusterHere() string {
 	}
 	return ""
 }
+
+// completeProfile offers the names of the profiles to the shell.
+func completeProfile(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	f, err := profile.Read(profile.Path())
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveError
+	}
+	return f.Names(), cobra.ShellCompDirectiveNoFileComp
+}

@@ -2,7 +2,10 @@ package cli
 
 import (
 	"slices"
+	"strings"
 	"testing"
+
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
 func TestConfirmNamesOnlyElectionsThatMayLoseRecords(t *testing.T) {
@@ -20,5 +23,14 @@ func TestConfirmNamesOnlyElectionsThatMayLoseRecords(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestConfirmWarnsOfAShortenedListOfStrays(t *testing.T) {
+	for _, replicas := range [][]*controllerv1.StrayTopicReplica{nil, {{}}} {
+		lines := strayRecords(&controllerv1.ListStraysResponse{Topics: []*controllerv1.StrayTopic{{Name: "orders", Replicas: replicas}}})
+		if !strings.Contains(lines[0], "orders") || strings.Contains(lines[len(lines)-1], "too many") != (replicas == nil) {
+			t.Errorf("%d replicas: %q", len(replicas), lines)
+		}
 	}
 }

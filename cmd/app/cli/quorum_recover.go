@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -147,7 +148,7 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	if !r.dryRun {
 		value.Confirmed, err = r.activate(ctx, done)
 	}
-	if err := firstError(output.Print(r.stdout, r.f.format, value, output.Rows{Lines: value.Report.Rows()}), err); err != nil {
+	if err := cmp.Or(output.Print(r.stdout, r.f.format, value, output.Rows{Lines: value.Report.Rows()}), err); err != nil {
 		return err
 	}
 	lost := done.Report.Lost

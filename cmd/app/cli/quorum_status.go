@@ -69,6 +69,3 @@ func quorumTable(s inspect.Quorum) output.Rows {
 	}
 	return table
 }
-
-// shorten truncates a digest for a table.
-func shorten(digest string) string { return digest[:min(12, len(digest))] }

@@ -62,3 +62,20 @@ func TestStatusAndMetricsShowTheMembers(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusNamesAChangedAddress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		time.Sleep(25 * time.Second)
+		for _, n := range c.Nodes {
+			c.Crash(n)
+			c.Move(n)
+		}
+		for _, n := range c.Nodes {
+			c.Start(n)
+		}
+		time.Sleep(25 * time.Second)
+		expectExit(t, toolOf(c).command("quorum status"), "", exit.CodeUnhealthy, "`skiff quorum set-address 101@c1:9094`")
+	})
+}

@@ -9,18 +9,12 @@ package cli
 import (
 	"context"
 	"io"
-	"os"
-	"os/signal"
-	"slices"
-	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
-	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // Main runs the tool and returns its exit code.
@@ -73,96 +67,5 @@ func refuseEmpty(cmd *cobra.Command) {
 	config.RefuseEmpty(cmd.PersistentFlags())
 	for _, sub := range cmd.Commands() {
 		refuseEmpty(sub)
-	}
-}
-
-// parentCommand returns a command that only groups subcommands. Unlike cobra's default, it fails on an unknown one.
-func parentCommand(use, short string) *cobra.Command {
-	return &cobra.Command{
-		Use: use, Short: short,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return nil
-			}
-			return exit.Usage(fixUnknown(cmd, args[0]), "unknown command %q for %q", args[0], cmd.CommandPath())
-		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-}
-
-// fixUnknown suggests a similar subcommand, or else --help.
-func fixUnknown(cmd *cobra.Command, word string) string {
-	cmd.SuggestionsMinimumDistance = 2
-	if near := cmd.SuggestionsFor(word); len(near) > 0 {
-		return "did you mean " + cmd.CommandPath() + " " + strings.Join(near, ", or ") + "?"
-	}
-	return cmd.CommandPath() + " --help"
-}
-
-// noArgs is like cobra.NoArgs, but returns a usage error with a next step.
-func noArgs(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	return exit.Usage(cmd.CommandPath()+" --help", "%s takes no arguments, got %q", cmd.CommandPath(), args)
-}
-
-// oneArg requires exactly one non-empty argument.
-func oneArg(cmd *cobra.Command, args []string) error {
-	if len(args) == 1 {
-		return nonEmptyArgs(cmd, args)
-	}
-	return exit.Usage(cmd.CommandPath()+" --help", "%s takes one argument, got %d", cmd.CommandPath(), len(args))
-}
-
-// optionalArg allows one non-empty argument.
-func optionalArg(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	return oneArg(cmd, args)
-}
-
-// atLeastOneArg requires one or more non-empty arguments.
-func atLeastOneArg(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return nonEmptyArgs(cmd, args)
-	}
-	return exit.Usage(cmd.CommandPath()+" --help", "%s takes at least one argument", cmd.CommandPath())
-}
-
-// nonEmptyArgs rejects empty arguments, which usually come from unset shell variables.
-func nonEmptyArgs(cmd *cobra.Command, args []string) error {
-	if i := slices.Index(args, ""); i >= 0 {
-		return exit.Usage("is a shell variable unset? See "+cmd.CommandPath()+" --help", "argument %d of %s is empty", i+1, cmd.CommandPath())
-	}
-	return nil
-}
-
-// untilSignal returns two contexts, which are cancelled by the first and by the second SIGINT or SIGTERM.
-func untilSignal(parent context.Context) (first, second context.Context, stop func()) {
-	if parent == nil {
-		parent = context.Background()
-	}
-	first, endFirst := context.WithCancel(parent)
-	second, endSecond := context.WithCancel(context.Background())
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	done := make(chan struct{})
-	go func() {
-		for _, end := range []context.CancelFunc{endFirst, endSecond} {
-			select {
-			case <-signals:
-				end()
-			case <-done:
-				return
-			}
-		}
-	}()
-	return first, second, func() {
-		signal.Stop(signals)
-		close(done)
-		endFirst()
-		endSecond()
 	}
 }

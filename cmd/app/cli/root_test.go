@@ -196,45 +196,6 @@ func TestConfigPrintShowsSources(t *testing.T) {
 	}
 }
 
-func TestClusterIsFoundInOrder(t *testing.T) {
-	dir := t.TempDir()
-	state := `{"version":1,"nodes":[{"name":"c1","role":"quorum","id":101,"port":9093,"admin_port":1},{"name":"b1","role":"broker","id":1,"port":9092,"admin_port":2}]}`
-	if err := os.WriteFile(filepath.Join(dir, "up.json"), []byte(state), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(dir, "server.properties")
-	if err := os.WriteFile(file, []byte("controller.quorum.bootstrap.servers=c:9093,d:9093\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for name, c := range map[string]struct {
-		args                 []string
-		brokers, controllers string
-	}{
-		"up":        {[]string{"--data", dir}, "localhost:9092", "127.0.0.1:9093"},
-		"addresses": {[]string{"--data", dir, "--bootstrap-server", "a:1,b:2"}, "a:1 b:2", ""},
-		"quorum":    {[]string{"--data", dir, "--controllers", "a:1"}, "", "a:1"},
-		"config":    {[]string{"--config", file}, "", "c:9093 d:9093"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			cmd := parentCommand("x", "x")
-			f := addFinder(cmd)
-			if err := cmd.PersistentFlags().Parse(c.args); err != nil {
-				t.Fatal(err)
-			}
-			found, err := f.find()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := strings.Join(found.brokers, " "); got != c.brokers {
-				t.Errorf("brokers %q, want %q", got, c.brokers)
-			}
-			if got := strings.Join(found.controllers, " "); got != c.controllers {
-				t.Errorf("controllers %q, want %q", got, c.controllers)
-			}
-		})
-	}
-}
-
 func TestUnreachableClusterFailsWithOne(t *testing.T) {
 	for _, args := range [][]string{
 		{"quorum", "status", "--controllers", "127.0.0.1:1", "--timeout", "2s"},
@@ -245,6 +206,20 @@ func TestUnreachableClusterFailsWithOne(t *testing.T) {
 		code, _, stderr := skiff(t, args...)
 		if code != exit.CodeFailed || !strings.Contains(stderr, "127.0.0.1:1") || strings.Count(stderr, "\n") != 2 {
 			t.Errorf("%q: exit %d: %q", args, code, stderr)
+		}
+	}
+}
+
+// Invalid moments are usage errors. In particular, an empty --as-of does not mean "now".
+func TestInvalidMomentIsAUsageError(t *testing.T) {
+	for _, args := range [][]string{
+		{"topic", "list", "--as-of", ""}, {"topic", "describe", "x", "--as-of", "soon"}, {"broker", "list", "--as-of", "-1"}, {"explain", "x", "--as-of", ""},
+		{"history", "--since", ""}, {"history", "--until", "-5m"}, {"history", "--since", "9", "--until", "8"}, {"history", "--since", "1h", "--until", "2h"},
+		{"history", "x/y"}, {"history", ""}, {"history", "broker", "one"},
+	} {
+		code, stdout, stderr := skiff(t, append(args, "--controllers", "127.0.0.1:1")...)
+		if code != exit.CodeUsage || stdout != "" || !strings.Contains(stderr, "\nfix: ") {
+			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
 }

@@ -23,9 +23,6 @@ type securityClient interface {
 	AlterScramCredentials(context.Context, *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error)
 }
 
-// onlyBrokers reports whether the user passed --bootstrap-server without the quorum's addresses.
-func (f *finder) onlyBrokers() bool { return len(f.bootstrap) > 0 && len(f.controllers) == 0 }
-
 // mutateSecurity is like mutate, but also works with only --bootstrap-server. A dry run always needs the quorum.
 func (f *finder) mutateSecurity(cmd *cobra.Command, dryRun bool, verb string, send func(context.Context, securityClient) (outcome, error)) error {
 	if dryRun || !f.onlyBrokers() {

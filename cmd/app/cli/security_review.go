@@ -51,7 +51,7 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 				return err
 			}
 			if !reset {
-				return firstError(f.printGrants(cmd, found), f.warnOfRemovedNodes(cmd, found.image))
+				return cmp.Or(f.printGrants(cmd, found), f.warnOfRemovedNodes(cmd, found.image))
 			}
 			if !yes {
 				if err := confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?", len(found.ACLs), len(found.Credentials), len(found.Tokens))); err != nil {

@@ -14,9 +14,6 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// standardOutput is the file name that selects stdout.
-const standardOutput = "-"
-
 // snapshotPerm makes snapshots private, because they contain credentials.
 const snapshotPerm = 0o600
 

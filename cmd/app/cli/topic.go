@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -25,13 +22,4 @@ func topicID(id kadm.TopicID) string {
 		return ""
 	}
 	return fsm.UUID(id).String()
-}
-
-// ids formats node ids as "1,2,3".
-func ids(list []int32) string {
-	words := make([]string, len(list))
-	for i, id := range list {
-		words[i] = fmt.Sprint(id)
-	}
-	return strings.Join(words, ",")
 }

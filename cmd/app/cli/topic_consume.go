@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +56,7 @@ func (f *finder) topicConsume() *cobra.Command {
   skiff topic consume orders --partition 3 --from 1200 -n 5 --format '%o:%k:%v\n'
   skiff topic consume orders --group readers -n 100`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := firstError(c.checkCombination(cmd, f.format), c.parse(cmd, time.Now())); err != nil {
+			if err := cmp.Or(c.checkCombination(cmd, f.format), c.parse(cmd, time.Now())); err != nil {
 				return err
 			}
 			registry, err := openRegistry(c.registry)
@@ -132,7 +133,7 @@ func (c *consumeFlags) parse(cmd *cobra.Command, now time.Time) (err error) {
 	}
 	from, fromErr := records.ParsePosition(c.from, now)
 	until, untilErr := records.ParsePosition(c.until, now)
-	if err := firstError(fromErr, untilErr); err != nil {
+	if err := cmp.Or(fromErr, untilErr); err != nil {
 		return err
 	}
 	if from.Kind == until.Kind && from.Value != until.Value && (from.Value > until.Value) != (from.Kind == records.BeforeEnd) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -127,5 +128,5 @@ func (f *finder) produce(ctx context.Context, cmd *cobra.Command, topic *records
 	for _, w := range written {
 		table.Add(w.Topic, w.Partition, w.Records, w.FirstOffset, w.LastOffset)
 	}
-	return firstError(err, output.Print(cmd.OutOrStdout(), f.format, written, table))
+	return cmp.Or(err, output.Print(cmd.OutOrStdout(), f.format, written, table))
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -125,7 +126,7 @@ func (f *finder) trim(ctx context.Context, cmd *cobra.Command, admin *inspect.Ad
 	for _, s := range spans {
 		result, responded := deleted.Lookup(t.topic, s.Partition)
 		if !t.dryRun && !responded {
-			result.Err = firstError(err, kerr.UnknownTopicOrPartition)
+			result.Err = cmp.Or[error](err, kerr.UnknownTopicOrPartition)
 		}
 		if result.Err != nil {
 			failed.add(partitionText(t.topic, s.Partition), result.Err, "")

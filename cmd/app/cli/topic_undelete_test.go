@@ -3,15 +3,17 @@ package cli
 import (
 	"strings"
 	"testing"
-
-	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-func TestConfirmWarnsOfAShortenedListOfStrays(t *testing.T) {
-	for _, replicas := range [][]*controllerv1.StrayTopicReplica{nil, {{}}} {
-		lines := strayRecords(&controllerv1.ListStraysResponse{Topics: []*controllerv1.StrayTopic{{Name: "orders", Replicas: replicas}}})
-		if !strings.Contains(lines[0], "orders") || strings.Contains(lines[len(lines)-1], "too many") != (replicas == nil) {
-			t.Errorf("%d replicas: %q", len(replicas), lines)
+// If a topic is recovered with fewer replicas, the warning shows the command that adds them.
+func TestUndeleteSaysWhatIsMissing(t *testing.T) {
+	if text := (undeleted{Name: "orders", Partitions: 3, Factor: 3}).warnings(); len(text) > 0 {
+		t.Errorf("a whole topic: %q", text)
+	}
+	text := strings.Join(undeleted{Name: "orders", Partitions: 3, Factor: 3, Thin: []int32{0, 2}}.warnings(), "\n")
+	for _, want := range []string{"had 3 replicas", "2 of its 3 partitions", "skiff reassign plan --topic orders --replication-factor 3"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("%q is not in %q", want, text)
 		}
 	}
 }

@@ -125,11 +125,3 @@ func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec, leve
 	}
 	return out.failed("create the user admin")
 }
-
-// dataDefault returns the default of --data.
-func dataDefault() string {
-	if dir := os.Getenv("SKIFF_DATA"); dir != "" {
-		return dir
-	}
-	return "skiff-data"
-}

@@ -1,9 +1,12 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
+	"errors"
+	"os"
 	"slices"
 	"strings"
 
@@ -83,4 +86,18 @@ func (u Users) verify(ctx context.Context, own *inspect.Cluster, a attempt) (acc
 	}
 	cluster := own.As(credentials)
 	return account{User{a.name, cluster}, u.SASL, cluster.CheckMayDescribeAll}, cluster.CheckMayDescribeAll(ctx)
+}
+
+// AdminPassword returns the password of [Admin] from the environment, or "". No flag takes it, because other users can
+// read flags.
+func AdminPassword() (fsm.Secret, error) {
+	password, file := os.Getenv("SKIFF_CONSOLE_PASSWORD"), os.Getenv("SKIFF_CONSOLE_PASSWORD_FILE")
+	if password != "" || file == "" {
+		return fsm.Secret(password), nil
+	}
+	data, err := os.ReadFile(file)
+	if password = strings.TrimSpace(string(data)); password == "" {
+		return "", exit.Usage("write the password into the file", "SKIFF_CONSOLE_PASSWORD_FILE %s: %v", file, cmp.Or(err, errors.New("it is empty")))
+	}
+	return fsm.Secret(password), nil
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
@@ -34,3 +35,15 @@ func withoutEmpty(table output.Rows, columns ...string) output.Rows {
 	}
 	return table
 }
+
+// ids formats node ids as "1,2,3".
+func ids(list []int32) string {
+	words := make([]string, len(list))
+	for i, id := range list {
+		words[i] = fmt.Sprint(id)
+	}
+	return strings.Join(words, ",")
+}
+
+// shorten truncates a digest for a table.
+func shorten(digest string) string { return digest[:min(12, len(digest))] }

@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/internal/exit"
+)
+
+// dataDefault returns the default of --data.
+func dataDefault() string {
+	if dir := os.Getenv("SKIFF_DATA"); dir != "" {
+		return dir
+	}
+	return "skiff-data"
+}
+
+// inContainerImage reports whether this process runs in Skiff's container image, which sets the variable.
+func inContainerImage() bool { return os.Getenv("SKIFF_CONTAINER") != "" }
+
+// containerAddresses returns the addresses of the quorum that this container belongs to.
+func containerAddresses() (addresses, error) {
+	c, err := config.LoadRunningContainer("/", os.Environ())
+	if err != nil {
+		return addresses{}, err
+	}
+	return addresses{controllers: c.Nodes()[0].BootstrapServers}, nil
+}
+
+// errNoCluster is returned when no flag, variable or default directory identifies a cluster.
+var errNoCluster = exit.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA), --config or --profile", "no cluster was specified, and %s contains no local cluster", dataDefault())
+
+// addresses holds the endpoints of a cluster. Either list may be empty.
+type addresses struct {
+	brokers, controllers []string
+	tlsBrokers           []string // the SSL listeners of a secure local cluster
+	local                bool     // the addresses are from the directory of `skiff up`
+}
+
+// find returns the addresses of the cluster.
+func (f *finder) find() (addresses, error) {
+	if err := f.checkProfile(); err != nil {
+		return addresses{}, err
+	}
+	if len(f.bootstrap) > 0 || len(f.controllers) > 0 {
+		return addresses{brokers: f.bootstrap, controllers: slices.Concat(f.controllers, f.found)}, nil
+	}
+	if f.config != "" {
+		return f.fromConfig()
+	}
+	if controllers := os.Getenv("SKIFF_CONTROLLERS"); controllers != "" && !f.dataFlag() {
+		return addresses{controllers: strings.Split(strings.ReplaceAll(controllers, " ", ""), ",")}, nil
+	}
+	state, err := localcluster.ReadState(f.data)
+	if err == nil {
+		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum), tlsBrokers: state.TLSAddresses(), local: true}, nil
+	}
+	if errors.Is(err, os.ErrNotExist) && !f.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
+		if inContainerImage() {
+			return containerAddresses()
+		}
+		return addresses{}, errNoCluster
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		return addresses{}, exit.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", f.data)
+	}
+	return addresses{}, err
+}
+
+// checkRunning fails for a local cluster that is stopped. Another cluster may be using its ports.
+func (f *finder) checkRunning() error {
+	if found, err := f.find(); err != nil || !found.local || !localcluster.IsStopped(f.data) {
+		return nil // the caller reports the error of find
+	}
+	return exit.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data, SKIFF_DATA or --profile", f.data),
+		"the cluster in %s is not running", f.data)
+}
+
+// knownControllers returns the quorum's addresses, or nil if no cluster can be found.
+func (f *finder) knownControllers() []string {
+	found, err := f.find()
+	if err != nil {
+		return nil // the addresses are optional for the caller
+	}
+	return found.controllers
+}
+
+// fromConfig reads the quorum's addresses from a node's configuration file. It tries both roles.
+func (f *finder) fromConfig() (addresses, error) {
+	var first error
+	for _, role := range []config.Role{config.RoleBroker, config.RoleQuorum} {
+		values, err := config.Load(role, config.Input{File: f.config, FileGiven: true, Env: os.Environ()})
+		if err != nil {
+			first = errors.Join(first, err)
+			continue
+		}
+		if servers := values.BootstrapServers(); len(servers) > 0 {
+			return addresses{controllers: servers}, nil
+		}
+		return addresses{}, exit.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers", f.config)
+	}
+	return addresses{}, first
+}
+
+// onlyBrokers reports whether the user passed --bootstrap-server without the quorum's addresses.
+func (f *finder) onlyBrokers() bool { return len(f.bootstrap) > 0 && len(f.controllers) == 0 }
+
+// clusterFlags returns the flags that name the finder's cluster, as shell words. It returns nil for the cluster that
+// a command finds by itself: that of `skiff up`, or of the container.
+func (f *finder) clusterFlags() (flags []string) {
+	add := func(name, value string) {
+		if value != "" {
+			flags = append(flags, "--"+name, advice.ShellQuote(value))
+		}
+	}
+	switch fromEnv := os.Getenv("SKIFF_CONTROLLERS"); {
+	case f.profile != "":
+		add("profile", f.profile)
+	case len(f.bootstrap)+len(f.controllers) > 0:
+		add("bootstrap-server", strings.Join(f.bootstrap, ","))
+		add("controllers", strings.Join(f.controllers, ","))
+		add("command-config", fullPath(f.commandConfig))
+	case f.config != "":
+		add("config", fullPath(f.config))
+		add("command-config", fullPath(f.commandConfig))
+	case fromEnv != "" && !f.dataFlag():
+		add("controllers", fromEnv)
+		add("command-config", fullPath(f.commandConfig))
+	case f.data != dataDefault():
+		add("data", fullPath(f.data))
+	}
+	return flags
+}
+
+// fullPath returns a path that works in every directory, if there is one.
+func fullPath(path string) string {
+	if full, err := filepath.Abs(path); err == nil && path != "" {
+		return full
+	}
+	return path
+}
+
+// clusterName returns a name that is easier to recognise than the cluster id, or "".
+func (f *finder) clusterName() string {
+	if found, err := f.find(); err == nil && found.local {
+		return cmp.Or(f.profile, "local")
+	}
+	return f.profile
+}

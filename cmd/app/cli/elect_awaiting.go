@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+	"github.com/skiffmq/skiff/internal/exit"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+// electAwaitingResult is what elect --awaiting prints.
+type electAwaitingResult struct {
+	DryRun    bool               `json:"dry_run"`
+	Elections []recoveryElection `json:"elections"`
+	Refused   []string           `json:"refused"`
+}
+
+// electAwaiting elects leaders among the replicas that have reported so far.
+func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun bool) error {
+	partitions, err := parsePartitions(names)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	c, _, err := f.quorum(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	resp, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
+	if err != nil {
+		return advice.QuorumError("elect", err)
+	}
+	if refused := resp.GetError(); refused != nil {
+		return exit.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
+	}
+	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
+	table := awaitingStatus{}.table()
+	for _, e := range resp.GetElections() {
+		election := electionOf(e)
+		value.Elections = append(value.Elections, election)
+		election.addTo(&table)
+	}
+	var refused failedItems
+	for _, r := range resp.GetRefused() {
+		refused.add(partitionText(r.GetTopic(), r.GetPartitionId()), r.GetError().GetMessage())
+		value.Refused = append(value.Refused, partitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
+	}
+	if dryRun {
+		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
+	}
+	if err := output.Print(cmd.OutOrStdout(), f.format, value, table); err != nil {
+		return err
+	}
+	if len(value.Refused) > 0 {
+		return exit.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), refused.text())
+	}
+	return nil
+}
