@@ -15,8 +15,8 @@ import (
 
 func aclCommand() *cobra.Command {
 	cmd := parentCommand("acl", "Manage ACLs, with the flags of kafka-acls.sh")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.aclAdd(), f.aclList(), f.aclRemove())
+	s := newSession(cmd)
+	cmd.AddCommand(aclAdd(s), aclList(s), aclRemove(s))
 	return cmd
 }
 

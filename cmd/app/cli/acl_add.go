@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) aclAdd() *cobra.Command {
+func aclAdd(s *Session) *cobra.Command {
 	var flags kafkaACLFlags
 	dryRun := false
 	cmd := &cobra.Command{
@@ -28,11 +28,11 @@ func (f *finder) aclAdd() *cobra.Command {
 			for _, name := range slices.Concat(flags.allow, flags.deny, []string{flags.principal}) {
 				warnOfPrincipalType(cmd.ErrOrStderr(), name)
 			}
-			return f.mutateSecurity(cmd, dryRun, "add ACLs", func(ctx context.Context, c securityClient) (outcome, error) {
+			return s.mutateSecurity(cmd, dryRun, "add ACLs", func(ctx context.Context, c securityClient) (outcome, error) {
 				resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: requestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
 				out := outcome{dryRun: resp.GetDryRun()}
 				if quorum, ok := c.(*client.Client); ok && err == nil { // a broker without an authorizer rejects the request itself
-					out.notes = f.enforcementNotes(ctx, quorum)
+					out.notes = enforcementNotes(ctx, s, quorum)
 				}
 				for i, r := range resp.GetResults() {
 					out.items = append(out.items, item(aclText(entries[i]), r.GetError()))
@@ -47,9 +47,9 @@ func (f *finder) aclAdd() *cobra.Command {
 }
 
 // enforcementNotes names the brokers that ignore ACLs. If the quorum has no report from a broker, the note is general.
-func (f *finder) enforcementNotes(ctx context.Context, c *client.Client) []string {
+func enforcementNotes(ctx context.Context, s *Session, c *client.Client) []string {
 	unknown := []string{"note: ACLs are enforced only by brokers that set authorizer.class.name"}
-	ctx, cancel := inspect.WithCatchUpTimeout(ctx, f.timeout)
+	ctx, cancel := inspect.WithCatchUpTimeout(ctx, s.timeout)
 	defer cancel()
 	status, err := c.ActiveStatus(ctx)
 	if err != nil {

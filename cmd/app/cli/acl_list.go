@@ -19,7 +19,7 @@ type listedACL struct {
 
 var listACLs = query[*controllerv1.ListAclsRequest, *controllerv1.ListAclsResponse]{"list access control entries", (*client.Client).ListAcls, controller.ListAcls}
 
-func (f *finder) aclList() *cobra.Command {
+func aclList(s *Session) *cobra.Command {
 	var flags kafkaACLFlags
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the ACLs that match the flags", Args: noArgs,
@@ -32,7 +32,7 @@ func (f *finder) aclList() *cobra.Command {
 			list := []listedACL{}
 			table := output.Rows{Head: []string{"id", "entry"}, Wide: []string{"id"}}
 			for _, filter := range filters {
-				resp, err := listACLs.runAnywhere(f, cmd, &controllerv1.ListAclsRequest{Context: requestContext("ListAcls"), Filter: filter}, viaBroker.ListAcls)
+				resp, err := listACLs.runAnywhere(s, cmd, &controllerv1.ListAclsRequest{Context: requestContext("ListAcls"), Filter: filter}, viaBroker.ListAcls)
 				if err != nil {
 					return err
 				}
@@ -42,9 +42,9 @@ func (f *finder) aclList() *cobra.Command {
 					table.Add(l.ID, l.Entry)
 				}
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			return output.Print(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 	flags.add(cmd.Flags())
-	return f.asOfFlag(cmd)
+	return s.asOfFlag(cmd)
 }

@@ -9,7 +9,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-func (f *finder) aclRemove() *cobra.Command {
+func aclRemove(s *Session) *cobra.Command {
 	var flags kafkaACLFlags
 	dryRun := false
 	cmd := &cobra.Command{
@@ -24,7 +24,7 @@ ACL of a user, pass --principal.`,
 			if err != nil {
 				return err
 			}
-			return f.mutateSecurity(cmd, dryRun, "remove ACLs", func(ctx context.Context, c securityClient) (outcome, error) {
+			return s.mutateSecurity(cmd, dryRun, "remove ACLs", func(ctx context.Context, c securityClient) (outcome, error) {
 				return removeACLs(ctx, c, filters, dryRun)
 			})
 		},

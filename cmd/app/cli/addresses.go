@@ -46,47 +46,47 @@ type addresses struct {
 }
 
 // find returns the addresses of the cluster.
-func (f *finder) find() (addresses, error) {
-	if err := f.checkProfile(); err != nil {
+func (s *Session) find() (addresses, error) {
+	if err := s.checkProfile(); err != nil {
 		return addresses{}, err
 	}
-	if len(f.bootstrap) > 0 || len(f.controllers) > 0 {
-		return addresses{brokers: f.bootstrap, controllers: slices.Concat(f.controllers, f.found)}, nil
+	if len(s.bootstrap) > 0 || len(s.controllers) > 0 {
+		return addresses{brokers: s.bootstrap, controllers: slices.Concat(s.controllers, s.found)}, nil
 	}
-	if f.config != "" {
-		return f.fromConfig()
+	if s.config != "" {
+		return s.fromConfig()
 	}
-	if controllers := os.Getenv("SKIFF_CONTROLLERS"); controllers != "" && !f.dataFlag() {
+	if controllers := os.Getenv("SKIFF_CONTROLLERS"); controllers != "" && !s.dataFlag() {
 		return addresses{controllers: strings.Split(strings.ReplaceAll(controllers, " ", ""), ",")}, nil
 	}
-	state, err := localcluster.ReadState(f.data)
+	state, err := localcluster.ReadState(s.data)
 	if err == nil {
 		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum), tlsBrokers: state.TLSAddresses(), local: true}, nil
 	}
-	if errors.Is(err, os.ErrNotExist) && !f.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
+	if errors.Is(err, os.ErrNotExist) && !s.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
 		if inContainerImage() {
 			return containerAddresses()
 		}
 		return addresses{}, errNoCluster
 	}
 	if errors.Is(err, os.ErrNotExist) {
-		return addresses{}, exit.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", f.data)
+		return addresses{}, exit.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", s.data)
 	}
 	return addresses{}, err
 }
 
 // checkRunning fails for a local cluster that is stopped. Another cluster may be using its ports.
-func (f *finder) checkRunning() error {
-	if found, err := f.find(); err != nil || !found.local || !localcluster.IsStopped(f.data) {
+func (s *Session) checkRunning() error {
+	if found, err := s.find(); err != nil || !found.local || !localcluster.IsStopped(s.data) {
 		return nil // the caller reports the error of find
 	}
-	return exit.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data, SKIFF_DATA or --profile", f.data),
-		"the cluster in %s is not running", f.data)
+	return exit.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data, SKIFF_DATA or --profile", s.data),
+		"the cluster in %s is not running", s.data)
 }
 
 // knownControllers returns the quorum's addresses, or nil if no cluster can be found.
-func (f *finder) knownControllers() []string {
-	found, err := f.find()
+func (s *Session) knownControllers() []string {
+	found, err := s.find()
 	if err != nil {
 		return nil // the addresses are optional for the caller
 	}
@@ -94,10 +94,10 @@ func (f *finder) knownControllers() []string {
 }
 
 // fromConfig reads the quorum's addresses from a node's configuration file. It tries both roles.
-func (f *finder) fromConfig() (addresses, error) {
+func (s *Session) fromConfig() (addresses, error) {
 	var first error
 	for _, role := range []config.Role{config.RoleBroker, config.RoleQuorum} {
-		values, err := config.Load(role, config.Input{File: f.config, FileGiven: true, Env: os.Environ()})
+		values, err := config.Load(role, config.Input{File: s.config, FileGiven: true, Env: os.Environ()})
 		if err != nil {
 			first = errors.Join(first, err)
 			continue
@@ -105,37 +105,37 @@ func (f *finder) fromConfig() (addresses, error) {
 		if servers := values.BootstrapServers(); len(servers) > 0 {
 			return addresses{controllers: servers}, nil
 		}
-		return addresses{}, exit.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers", f.config)
+		return addresses{}, exit.Usage("add it, or use --controllers", "%s has no controller.quorum.bootstrap.servers", s.config)
 	}
 	return addresses{}, first
 }
 
 // onlyBrokers reports whether the user passed --bootstrap-server without the quorum's addresses.
-func (f *finder) onlyBrokers() bool { return len(f.bootstrap) > 0 && len(f.controllers) == 0 }
+func (s *Session) onlyBrokers() bool { return len(s.bootstrap) > 0 && len(s.controllers) == 0 }
 
-// clusterFlags returns the flags that name the finder's cluster, as shell words. It returns nil for the cluster that
+// clusterFlags returns the flags that name the session's cluster, as shell words. It returns nil for the cluster that
 // a command finds by itself: that of `skiff up`, or of the container.
-func (f *finder) clusterFlags() (flags []string) {
+func (s *Session) clusterFlags() (flags []string) {
 	add := func(name, value string) {
 		if value != "" {
 			flags = append(flags, "--"+name, advice.ShellQuote(value))
 		}
 	}
 	switch fromEnv := os.Getenv("SKIFF_CONTROLLERS"); {
-	case f.profile != "":
-		add("profile", f.profile)
-	case len(f.bootstrap)+len(f.controllers) > 0:
-		add("bootstrap-server", strings.Join(f.bootstrap, ","))
-		add("controllers", strings.Join(f.controllers, ","))
-		add("command-config", fullPath(f.commandConfig))
-	case f.config != "":
-		add("config", fullPath(f.config))
-		add("command-config", fullPath(f.commandConfig))
-	case fromEnv != "" && !f.dataFlag():
+	case s.profile != "":
+		add("profile", s.profile)
+	case len(s.bootstrap)+len(s.controllers) > 0:
+		add("bootstrap-server", strings.Join(s.bootstrap, ","))
+		add("controllers", strings.Join(s.controllers, ","))
+		add("command-config", fullPath(s.commandConfig))
+	case s.config != "":
+		add("config", fullPath(s.config))
+		add("command-config", fullPath(s.commandConfig))
+	case fromEnv != "" && !s.dataFlag():
 		add("controllers", fromEnv)
-		add("command-config", fullPath(f.commandConfig))
-	case f.data != dataDefault():
-		add("data", fullPath(f.data))
+		add("command-config", fullPath(s.commandConfig))
+	case s.data != dataDefault():
+		add("data", fullPath(s.data))
 	}
 	return flags
 }
@@ -149,9 +149,9 @@ func fullPath(path string) string {
 }
 
 // clusterName returns a name that is easier to recognise than the cluster id, or "".
-func (f *finder) clusterName() string {
-	if found, err := f.find(); err == nil && found.local {
-		return cmp.Or(f.profile, "local")
+func (s *Session) clusterName() string {
+	if found, err := s.find(); err == nil && found.local {
+		return cmp.Or(s.profile, "local")
 	}
-	return f.profile
+	return s.profile
 }

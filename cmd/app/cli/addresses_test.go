@@ -28,11 +28,11 @@ func TestClusterIsFoundInOrder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := parentCommand("x", "x")
-			f := addFinder(cmd)
+			s := newSession(cmd)
 			if err := cmd.PersistentFlags().Parse(c.args); err != nil {
 				t.Fatal(err)
 			}
-			found, err := f.find()
+			found, err := s.find()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -49,16 +49,16 @@ func TestClusterIsFoundInOrder(t *testing.T) {
 func TestClusterFlagsNameTheSameCluster(t *testing.T) {
 	t.Setenv("SKIFF_CONTROLLERS", "")
 	t.Setenv("SKIFF_DATA", "")
-	for want, f := range map[string]*finder{
-		"":                       localFinder("skiff-data", 0),
-		"--data '/my data'":      localFinder("/my data", 0),
+	for want, s := range map[string]*Session{
+		"":                       localSession("skiff-data", 0),
+		"--data '/my data'":      localSession("/my data", 0),
 		"--config /b.properties": {config: "/b.properties"},
 		"--profile prod":         {profile: "prod", controllers: []string{"c:1"}, commandConfig: "/ops"},
 		"--bootstrap-server b:1 --controllers c:1,c:2 --command-config /app": {
 			bootstrap: []string{"b:1"}, controllers: []string{"c:1", "c:2"}, commandConfig: "/app",
 		},
 	} {
-		if got := strings.Join(f.clusterFlags(), " "); got != want {
+		if got := strings.Join(s.clusterFlags(), " "); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -33,28 +33,28 @@ func (m *moment) Set(text string) error {
 }
 
 // asOfFlag adds --as-of to a command that reads the metadata.
-func (f *finder) asOfFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().Var((*moment)(&f.asOf), "as-of", "show the state at an earlier `MOMENT`: a metadata offset, a time (RFC 3339), or a duration (15m means 15 minutes ago)")
+func (s *Session) asOfFlag(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().Var((*moment)(&s.asOf), "as-of", "show the state at an earlier `MOMENT`: a metadata offset, a time (RFC 3339), or a duration (15m means 15 minutes ago)")
 	return cmd
 }
 
 // image returns the cluster's current metadata, or its metadata at the time of --as-of.
-func (f *finder) image(cmd *cobra.Command) (*fsm.Image, error) {
-	ctx, cancel := f.withTimeout(cmd)
+func (s *Session) image(cmd *cobra.Command) (*fsm.Image, error) {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	return f.imageAt(ctx, f.asOf)
+	return s.imageAt(ctx, s.asOf)
 }
 
 // imageAt returns the metadata at a moment, or now if that is empty.
-func (f *finder) imageAt(ctx context.Context, moment string) (*fsm.Image, error) {
-	return readCluster(f, func(c *inspect.Cluster) (inspect.Result[*fsm.Image], error) { return c.FullImageAt(ctx, moment) })
+func (s *Session) imageAt(ctx context.Context, moment string) (*fsm.Image, error) {
+	return readCluster(s, func(c *inspect.Cluster) (inspect.Result[*fsm.Image], error) { return c.FullImageAt(ctx, moment) })
 }
 
 // publicImage is like image, for commands that show no credentials, tokens or quotas.
-func (f *finder) publicImage(cmd *cobra.Command) (*fsm.Image, error) {
-	ctx, cancel := f.withTimeout(cmd)
+func (s *Session) publicImage(cmd *cobra.Command) (*fsm.Image, error) {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	return readCluster(f, func(c *inspect.Cluster) (inspect.Result[*fsm.Image], error) { return c.ImageAt(ctx, f.asOf) })
+	return readCluster(s, func(c *inspect.Cluster) (inspect.Result[*fsm.Image], error) { return c.ImageAt(ctx, s.asOf) })
 }
 
 // query is a read-only request to the active controller. With --as-of, the command runs the controller's own function
@@ -65,15 +65,15 @@ type query[Q, A any] struct {
 	decide func(*fsm.Image, *controller.Env, Q) controller.Decision[A]
 }
 
-func (r query[Q, A]) run(f *finder, cmd *cobra.Command, req Q) (resp A, err error) {
-	if f.asOf == "" {
-		err = f.withQuorum(cmd, r.verb, func(ctx context.Context, c *client.Client) error {
+func (r query[Q, A]) run(s *Session, cmd *cobra.Command, req Q) (resp A, err error) {
+	if s.asOf == "" {
+		err = s.withQuorum(cmd, r.verb, func(ctx context.Context, c *client.Client) error {
 			resp, err = r.send(c, ctx, req)
 			return err
 		})
 		return resp, err
 	}
-	img, err := f.image(cmd)
+	img, err := s.image(cmd)
 	if err != nil {
 		return resp, err
 	}

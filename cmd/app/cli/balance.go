@@ -16,18 +16,18 @@ import (
 
 func balanceCommand() *cobra.Command {
 	cmd := parentCommand("balance", "Show and apply the moves that the balancer suggests")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.balanceStatus(), f.balanceApply())
+	s := newSession(cmd)
+	cmd.AddCommand(balanceStatus(s), balanceApply(s))
 	return cmd
 }
 
-func (f *finder) balanceStatus() *cobra.Command {
+func balanceStatus(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the balancer's mode, its plan with reasons, and what it waits for", Args: noArgs,
 		Example: "  skiff balance status\n  skiff config set cluster balance.mode=auto",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var b inspect.Balance
-			err := f.withQuorum(cmd, "describe the balancer", func(ctx context.Context, c *client.Client) error {
+			err := s.withQuorum(cmd, "describe the balancer", func(ctx context.Context, c *client.Client) error {
 				resp, err := c.DescribeBalance(ctx, &controllerv1.DescribeBalanceRequest{Context: requestContext("DescribeBalance"), Fresh: true})
 				b = inspect.BalanceOf(resp)
 				return err
@@ -45,12 +45,12 @@ func (f *finder) balanceStatus() *cobra.Command {
 			for _, problem := range b.Problems {
 				lines = append(lines, "stuck:    "+problem)
 			}
-			return f.printPlan(cmd, b, b.Plan, append(lines, "plan:     "+b.Plan.String())...)
+			return printPlan(s, cmd, b, b.Plan, append(lines, "plan:     "+b.Plan.String())...)
 		},
 	}
 }
 
-func (f *finder) balanceApply() *cobra.Command {
+func balanceApply(s *Session) *cobra.Command {
 	var dryRun bool
 	return dryRunFlag(&cobra.Command{
 		Use: "apply", Short: "Start the moves that the balancer suggests", Args: noArgs,
@@ -58,7 +58,7 @@ func (f *finder) balanceApply() *cobra.Command {
 replicas at a time; "skiff reassign list --wait" follows them.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var resp *controllerv1.ApplyBalanceResponse
-			err := f.withQuorum(cmd, "apply the plan", func(ctx context.Context, c *client.Client) (err error) {
+			err := s.withQuorum(cmd, "apply the plan", func(ctx context.Context, c *client.Client) (err error) {
 				resp, err = c.ApplyBalance(ctx, &controllerv1.ApplyBalanceRequest{Context: requestContext("ApplyBalance"), ValidateOnly: dryRun})
 				return err
 			})
@@ -72,18 +72,18 @@ replicas at a time; "skiff reassign list --wait" follows them.`,
 			if dryRun {
 				verb = "dry run: would start "
 			}
-			return f.printPlan(cmd, plan, plan, verb+plan.String())
+			return printPlan(s, cmd, plan, plan, verb+plan.String())
 		},
 	}, &dryRun)
 }
 
 // printPlan prints value as JSON, or else the lines and a table of the plan.
-func (f *finder) printPlan(cmd *cobra.Command, value any, plan inspect.BalancePlan, lines ...string) error {
+func printPlan(s *Session, cmd *cobra.Command, value any, plan inspect.BalancePlan, lines ...string) error {
 	table := output.Rows{Head: []string{"topic", "partition", "from", "to", "size", "because"}, Below: []string{"because"}}
 	for _, m := range plan.Moves {
 		table.Add(m.Topic, m.Partition, ids(m.From), ids(m.To), human.Bytes(m.Bytes), m.Reason)
 	}
-	if f.format != output.JSON {
+	if s.format != output.JSON {
 		if len(plan.Moves) < int(plan.NumMoves) {
 			lines = append(lines, fmt.Sprintf("the first %d moves:", len(plan.Moves)))
 		}
@@ -94,5 +94,5 @@ func (f *finder) printPlan(cmd *cobra.Command, value any, plan inspect.BalancePl
 			return nil
 		}
 	}
-	return output.Print(cmd.OutOrStdout(), f.format, value, table)
+	return output.Print(cmd.OutOrStdout(), s.format, value, table)
 }

@@ -4,8 +4,8 @@ import "github.com/spf13/cobra"
 
 func brokerCommand() *cobra.Command {
 	cmd := parentCommand("broker", "Inspect, drain, fence and remove brokers")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.asOfFlag(f.brokerList()), f.asOfFlag(f.brokerDescribe()), f.brokerDrain(), f.brokerFence(), f.brokerResume(), f.brokerRemove(), f.brokerUnregister(),
-		f.brokerWait(), f.brokerAdopt(), f.brokerPurge())
+	s := newSession(cmd)
+	cmd.AddCommand(s.asOfFlag(brokerList(s)), s.asOfFlag(brokerDescribe(s)), brokerDrain(s), brokerFence(s), brokerResume(s), brokerRemove(s), brokerUnregister(s),
+		brokerWait(s), brokerAdopt(s), brokerPurge(s))
 	return cmd
 }

@@ -39,14 +39,14 @@ type putReplica struct {
 
 // adopting holds the flags of `skiff broker adopt`.
 type adopting struct {
-	f                      *finder
+	session                *Session
 	dirs                   []string
 	metadataDir, clusterID string
 	yes, dryRun            bool
 }
 
-func (f *finder) brokerAdopt() *cobra.Command {
-	a := &adopting{f: f}
+func brokerAdopt(s *Session) *cobra.Command {
+	a := &adopting{session: s}
 	cmd := &cobra.Command{
 		Use:   "adopt --data-dir DIR --controllers HOST:PORT,...",
 		Short: "Attach a stopped broker to a restored quorum, if it does not join automatically",
@@ -82,7 +82,7 @@ func (a *adopting) run(cmd *cobra.Command) (err error) {
 	if a.yes && a.dryRun {
 		return exit.Usage("pass only one of them", "--yes and --dry-run cannot be combined")
 	}
-	theirs, err := a.f.image(cmd)
+	theirs, err := a.session.image(cmd)
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (a *adopting) apply(cmd *cobra.Command, plan *logdir.Adoption, result adopt
 			return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("adopt: %v", err), Fix: "repeat the command; it resumes where it stopped", Err: err}
 		}
 	}
-	if err := output.Print(cmd.OutOrStdout(), a.f.format, result, result.table()); err != nil {
+	if err := output.Print(cmd.OutOrStdout(), a.session.format, result, result.table()); err != nil {
 		return err
 	}
 	switch {

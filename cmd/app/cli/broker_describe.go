@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
-func (f *finder) brokerDescribe() *cobra.Command {
+func brokerDescribe(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "describe ID", Short: "Describe one broker, its disks and its partitions", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -21,15 +21,15 @@ func (f *finder) brokerDescribe() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			d, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[inspect.BrokerDetails], error) {
-				return c.DescribeBroker(ctx, f.asOf, id)
+			d, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[inspect.BrokerDetails], error) {
+				return c.DescribeBroker(ctx, s.asOf, id)
 			})
 			if err != nil {
 				return err
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, d, brokerTable(d))
+			return output.Print(cmd.OutOrStdout(), s.format, d, brokerTable(d))
 		},
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) brokerDrain() *cobra.Command {
-	return f.holdCommand(metadatav1.BrokerHold_BROKER_HOLD_DRAINED, &cobra.Command{
+func brokerDrain(s *Session) *cobra.Command {
+	return holdCommand(s, metadatav1.BrokerHold_BROKER_HOLD_DRAINED, &cobra.Command{
 		Use: "drain ID", Short: "Move partition leadership away from a broker",
 		Long: `Move partition leadership away from a broker. The broker keeps replicating and stays in its ISRs,
 but gets no new replicas. It leads a partition only if no other replica can.
@@ -23,8 +23,8 @@ it first.`,
 	})
 }
 
-func (f *finder) brokerFence() *cobra.Command {
-	return f.holdCommand(metadatav1.BrokerHold_BROKER_HOLD_FENCED, &cobra.Command{
+func brokerFence(s *Session) *cobra.Command {
+	return holdCommand(s, metadatav1.BrokerHold_BROKER_HOLD_FENCED, &cobra.Command{
 		Use: "fence ID", Short: "Take a broker out of service without stopping its process",
 		Long: `Take a broker out of service. It leaves its ISRs and stops leading partitions. Partitions with no
 other in-sync replica go offline.
@@ -33,8 +33,8 @@ The broker stays fenced, even after a restart, until you run "skiff broker resum
 	})
 }
 
-func (f *finder) brokerResume() *cobra.Command {
-	return f.holdCommand(metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED, &cobra.Command{
+func brokerResume(s *Session) *cobra.Command {
+	return holdCommand(s, metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED, &cobra.Command{
 		Use: "resume ID", Short: "Return a drained or fenced broker to service",
 		Long: `Return a drained or fenced broker to service. A fenced broker first has to catch up. Leadership
 returns at the next automatic rebalance, or at once with "skiff elect --preferred".`,
@@ -42,7 +42,7 @@ returns at the next automatic rebalance, or at once with "skiff elect --preferre
 }
 
 // holdCommand completes a command that sets or clears a broker's hold.
-func (f *finder) holdCommand(hold metadatav1.BrokerHold, cmd *cobra.Command) *cobra.Command {
+func holdCommand(s *Session, hold metadatav1.BrokerHold, cmd *cobra.Command) *cobra.Command {
 	dryRun := false
 	cmd.Args = oneArg
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -50,7 +50,7 @@ func (f *finder) holdCommand(hold metadatav1.BrokerHold, cmd *cobra.Command) *co
 		if err != nil {
 			return err
 		}
-		return f.mutate(cmd, dryRun, mutation{verb: cmd.Name(), send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		return s.mutate(cmd, dryRun, mutation{verb: cmd.Name(), send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 			resp, err := c.HoldBroker(ctx, &controllerv1.HoldBrokerRequest{Context: requestContext("HoldBroker"), BrokerId: id, Hold: hold, ValidateOnly: dryRun})
 			if err == nil {
 				noteHold(cmd, id, resp)

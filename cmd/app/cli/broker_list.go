@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
-func (f *finder) brokerList() *cobra.Command {
+func brokerList(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the registered brokers", Args: noArgs,
 		Long: `List the registered brokers. SIZE is the size of a broker's replicas, and FREE the free space of its
@@ -21,9 +21,9 @@ fullest log directory. -o wide adds the listeners.
 With only --bootstrap-server, the counts cover the topics that you may describe, and the command cannot
 show whether a broker is drained. SIZE and FREE need Describe on the cluster.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Broker], error) { return c.Brokers(ctx, f.asOf) })
+			list, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.Broker], error) { return c.Brokers(ctx, s.asOf) })
 			if err != nil {
 				return err
 			}
@@ -39,7 +39,7 @@ show whether a broker is drained. SIZE and FREE need Describe on the cluster.`,
 				table.Add(b.ID, b.State, orEmpty(b.Epoch), b.Rack, b.Led, b.Replicas, b.OutOfISR, knownSize(b.SizeBytes), free, b.Hold,
 					directoryCount(b), orEmpty(b.Connections), strings.Join(b.Listeners, " "))
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, withoutEmpty(table, "size", "free", "hold"))
+			return output.Print(cmd.OutOrStdout(), s.format, list, withoutEmpty(table, "size", "free", "hold"))
 		},
 	}
 }

@@ -32,7 +32,7 @@ type strayReplica struct {
 
 // purging holds the flags of `skiff broker purge`.
 type purging struct {
-	f                *finder
+	session          *Session
 	dir, metadataDir string
 	topic            string
 	olderThan        time.Duration
@@ -40,8 +40,8 @@ type purging struct {
 	givenUp, damaged bool
 }
 
-func (f *finder) brokerPurge() *cobra.Command {
-	p := &purging{f: f}
+func brokerPurge(s *Session) *cobra.Command {
+	p := &purging{session: s}
 	cmd := &cobra.Command{
 		Use:   "purge --data-dir DIR",
 		Short: "List or delete a broker's stray replicas, to free disk space",
@@ -105,7 +105,7 @@ func (p *purging) run(cmd *cobra.Command) error {
 	for _, r := range list {
 		table.Add(r.Stray, r.Topic, r.Since, r.Bytes, r.Removed)
 	}
-	if err := output.Print(cmd.OutOrStdout(), p.f.format, list, table); err != nil {
+	if err := output.Print(cmd.OutOrStdout(), p.session.format, list, table); err != nil {
 		return err
 	}
 	if !p.yes && len(list) > 0 {

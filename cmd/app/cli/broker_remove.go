@@ -18,7 +18,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) brokerRemove() *cobra.Command {
+func brokerRemove(s *Session) *cobra.Command {
 	req, noWait := &controllerv1.RemoveBrokersRequest{}, false
 	cmd := &cobra.Command{
 		Use: "remove ID...", Short: "Move all replicas off brokers, and remove them from the cluster", Args: atLeastOneArg,
@@ -39,11 +39,11 @@ certificate is denied unless you pass --keep-certificate.`,
 				}
 				req.BrokerIds = append(req.BrokerIds, id)
 			}
-			brokers, err := f.requestRemoval(cmd, req)
+			brokers, err := requestRemoval(s, cmd, req)
 			if err != nil || noWait || req.GetValidateOnly() || req.GetCancel() || len(brokers) == 0 {
 				return err
 			}
-			return f.awaitRemoval(cmd, brokers)
+			return awaitRemoval(s, cmd, brokers)
 		},
 	}
 	cmd.Flags().BoolVar(&req.KeepCertificate, "keep-certificate", false, "do not deny the certificates, so that new brokers can use them")
@@ -53,9 +53,9 @@ certificate is denied unless you pass --keep-certificate.`,
 }
 
 // requestRemoval sends the request and prints the plan. It returns the brokers that the request concerns.
-func (f *finder) requestRemoval(cmd *cobra.Command, req *controllerv1.RemoveBrokersRequest) ([]int32, error) {
+func requestRemoval(s *Session, cmd *cobra.Command, req *controllerv1.RemoveBrokersRequest) ([]int32, error) {
 	var resp *controllerv1.RemoveBrokersResponse
-	err := f.withQuorum(cmd, "remove brokers", func(ctx context.Context, c *client.Client) (err error) {
+	err := s.withQuorum(cmd, "remove brokers", func(ctx context.Context, c *client.Client) (err error) {
 		req.Context = requestContext("RemoveBrokers")
 		resp, err = c.RemoveBrokers(ctx, req)
 		return err
@@ -89,29 +89,29 @@ func (f *finder) requestRemoval(cmd *cobra.Command, req *controllerv1.RemoveBrok
 	if !req.GetValidateOnly() {
 		plan = inspect.BalancePlan{} // `skiff history` lists the moves as they happen
 	}
-	return brokers, f.printPlan(cmd, value, plan, lines...)
+	return brokers, printPlan(s, cmd, value, plan, lines...)
 }
 
 // awaitRemoval waits until the brokers are gone. It retries failed reads, because a removal outlives a failover.
-func (f *finder) awaitRemoval(cmd *cobra.Command, brokers []int32) error {
+func awaitRemoval(s *Session, cmd *cobra.Command, brokers []int32) error {
 	limit := maxTimeout
 	if cmd.Flags().Changed("timeout") {
-		limit = f.timeout
+		limit = s.timeout
 	}
-	f.timeout = min(f.timeout, movesRead)
+	s.timeout = min(s.timeout, movesRead)
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	progress := output.ProgressOf(cmd.ErrOrStderr())
 	defer progress.Clear()
 	task := output.Task{Name: "removing"}
 	for pause := movesPollMin; ; pause = min(2*pause, movesPollMax) {
-		left, err := f.readRemoval(cmd, brokers, &task)
+		left, err := readRemoval(s, cmd, brokers, &task)
 		switch {
 		case err != nil:
 			task.Detail = err.Error()
 		case left == 0:
 			progress.Clear()
-			return f.checkRemoved(cmd, brokers)
+			return checkRemoved(s, cmd, brokers)
 		}
 		progress.Update(task)
 		if !sleep.For(ctx, pause) {
@@ -124,8 +124,8 @@ func (f *finder) awaitRemoval(cmd *cobra.Command, brokers []int32) error {
 }
 
 // readRemoval updates the task, and returns how many of the brokers are still being removed.
-func (f *finder) readRemoval(cmd *cobra.Command, brokers []int32, task *output.Task) (left int, _ error) {
-	err := f.withQuorum(cmd, "read the progress", func(ctx context.Context, c *client.Client) error {
+func readRemoval(s *Session, cmd *cobra.Command, brokers []int32, task *output.Task) (left int, _ error) {
+	err := s.withQuorum(cmd, "read the progress", func(ctx context.Context, c *client.Client) error {
 		resp, err := c.DescribeBalance(ctx, &controllerv1.DescribeBalanceRequest{Context: requestContext("DescribeBalance")})
 		if err != nil {
 			return err
@@ -145,9 +145,9 @@ func (f *finder) readRemoval(cmd *cobra.Command, brokers []int32, task *output.T
 }
 
 // checkRemoved distinguishes a finished removal from a cancelled one. A dry run skips only the brokers that are gone.
-func (f *finder) checkRemoved(cmd *cobra.Command, brokers []int32) error {
+func checkRemoved(s *Session, cmd *cobra.Command, brokers []int32) error {
 	var resp *controllerv1.RemoveBrokersResponse
-	err := f.withQuorum(cmd, "check the removal", func(ctx context.Context, c *client.Client) (err error) {
+	err := s.withQuorum(cmd, "check the removal", func(ctx context.Context, c *client.Client) (err error) {
 		resp, err = c.RemoveBrokers(ctx, &controllerv1.RemoveBrokersRequest{
 			Context: requestContext("RemoveBrokers"), BrokerIds: brokers, KeepCertificate: true, ValidateOnly: true,
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) brokerUnregister() *cobra.Command {
+func brokerUnregister(s *Session) *cobra.Command {
 	var dryRun, keepCertificate bool
 	cmd := &cobra.Command{
 		Use: "unregister ID", Short: "Delete a stopped broker's registration, and leave its replicas assigned", Args: oneArg,
@@ -28,7 +28,7 @@ will return, for example with an empty disk.`,
 			if err != nil {
 				return err
 			}
-			return f.mutate(cmd, dryRun, mutation{verb: "unregister", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+			return s.mutate(cmd, dryRun, mutation{verb: "unregister", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 				resp, err := c.UnregisterBroker(ctx, &controllerv1.UnregisterBrokerRequest{
 					Context: requestContext("UnregisterBroker"), BrokerId: id, ValidateOnly: dryRun, KeepCertificate: keepCertificate,
 				})

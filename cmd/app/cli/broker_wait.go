@@ -26,7 +26,7 @@ const (
 	brokerWaitRead     = 30 * time.Second
 )
 
-func (f *finder) brokerWait() *cobra.Command {
+func brokerWait(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "wait ID", Short: "Wait until a broker is active and back in its ISRs", Args: oneArg,
 		Long: `Wait until a broker is active and in the ISR of all its partitions. Run it after you have restarted
@@ -43,17 +43,17 @@ It needs Describe on the cluster. With only --bootstrap-server, it also needs De
 				return err
 			}
 			if !cmd.Flags().Changed("timeout") {
-				f.timeout = brokerWaitTimeout
+				s.timeout = brokerWaitTimeout
 			}
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			s, err := f.awaitBroker(ctx, id)
+			broker, err := awaitBroker(ctx, s, id)
 			if err != nil {
 				return err
 			}
 			table := output.Rows{Head: []string{"id", "state", "replicas", "out of isr"}}
-			table.Add(s.ID, s.State, s.Replicas, s.OutOfISR)
-			return output.Print(cmd.OutOrStdout(), f.format, s, table)
+			table.Add(broker.ID, broker.State, broker.Replicas, broker.OutOfISR)
+			return output.Print(cmd.OutOrStdout(), s.format, broker, table)
 		},
 	}
 }
@@ -62,12 +62,12 @@ It needs Describe on the cluster. With only --bootstrap-server, it also needs De
 // command, because the address or the credentials are probably wrong.
 //
 // It also waits for a new heartbeat, because a machine that was just reset stays in its ISRs until its session ends.
-func (f *finder) awaitBroker(ctx context.Context, id int32) (none inspect.Broker, _ error) {
-	progress := output.ProgressOf(f.stderr)
+func awaitBroker(ctx context.Context, s *Session, id int32) (none inspect.Broker, _ error) {
+	progress := output.ProgressOf(s.stderr)
 	defer progress.Clear()
 	obstacle, firstHeardMs := "", int64(0)
 	for {
-		r, err := f.readiness(ctx, id)
+		r, err := readReadiness(ctx, s, id)
 		if err != nil && obstacle == "" {
 			return none, err
 		}
@@ -88,7 +88,7 @@ func (f *finder) awaitBroker(ctx context.Context, id int32) (none inspect.Broker
 		}
 		if !sleep.For(ctx, brokerWaitInterval) {
 			return none, &exit.Error{
-				Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("broker %d is not in sync after %s: %s", id, f.timeout, obstacle),
+				Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("broker %d is not in sync after %s: %s", id, s.timeout, obstacle),
 				Fix: "do not restart another broker; run `skiff doctor` to find the cause",
 			}
 		}
@@ -97,14 +97,14 @@ func (f *finder) awaitBroker(ctx context.Context, id int32) (none inspect.Broker
 
 var errNoHeartbeat = errors.New("the broker has not sent its next heartbeat")
 
-// readiness checks the broker once, in the quorum's metadata if the command has its addresses.
-func (f *finder) readiness(ctx context.Context, id int32) (r inspect.Readiness, _ error) {
+// readReadiness checks the broker once, in the quorum's metadata if the command has its addresses.
+func readReadiness(ctx context.Context, s *Session, id int32) (r inspect.Readiness, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerWaitRead)
 	defer cancel()
-	if len(f.knownControllers()) == 0 {
-		return readCluster(f, func(c *inspect.Cluster) (inspect.Result[inspect.Readiness], error) { return c.ServedReadiness(ctx, id) })
+	if len(s.knownControllers()) == 0 {
+		return readCluster(s, func(c *inspect.Cluster) (inspect.Result[inspect.Readiness], error) { return c.ServedReadiness(ctx, id) })
 	}
-	img, heardMs, err := f.confirmedImage(ctx, id)
+	img, heardMs, err := confirmedImage(ctx, s, id)
 	if errors.Is(err, inspect.ErrNoController) {
 		return inspect.Readiness{Obstacle: err}, nil
 	} else if err != nil {
@@ -119,13 +119,13 @@ func (f *finder) readiness(ctx context.Context, id int32) (r inspect.Readiness, 
 
 // confirmedImage returns metadata that is as new as the active controller's. Without a controller a dead broker is
 // never fenced, so older metadata proves nothing. heardMs is the time of the broker's last heartbeat, if it is positive.
-func (f *finder) confirmedImage(ctx context.Context, id int32) (_ *fsm.Image, heardMs int64, _ error) {
-	c, _, err := f.quorum(ctx)
+func confirmedImage(ctx context.Context, s *Session, id int32) (_ *fsm.Image, heardMs int64, _ error) {
+	c, _, err := s.quorum(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer c.Close()
-	statusCtx, cancelStatus := inspect.WithCatchUpTimeout(ctx, f.timeout)
+	statusCtx, cancelStatus := inspect.WithCatchUpTimeout(ctx, s.timeout)
 	defer cancelStatus()
 	status, err := c.ActiveStatus(statusCtx)
 	if err != nil && statusCtx.Err() != nil {

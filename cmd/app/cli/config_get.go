@@ -27,16 +27,16 @@ func configGet() *cobra.Command {
 		},
 		Example: "  skiff config get topic orders\n  skiff config get broker 1 log.retention.ms\n  skiff config get cluster",
 	}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target, err := parseTarget(args)
 		if err != nil {
 			return err
 		}
-		if f.asOf != "" {
-			return f.configAsOf(cmd, target)
+		if s.asOf != "" {
+			return configAsOf(s, cmd, target)
 		}
-		return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+		return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 			var described kadm.ResourceConfig
 			if err := admin.ReadCurrent(ctx, func() (err error) {
 				described, err = target.describe(ctx, admin)
@@ -47,14 +47,14 @@ func configGet() *cobra.Command {
 			if described.Err != nil {
 				return exit.Failed(advice.ForError(described.Err), "%s: %s", target, advice.KafkaMessage(described.Err, described.ErrMessage))
 			}
-			return f.printConfigs(cmd, target, inspect.ConfigValuesOf(described))
+			return printConfigs(s, cmd, target, inspect.ConfigValuesOf(described))
 		})
 	}
-	return f.asOfFlag(cmd)
+	return s.asOfFlag(cmd)
 }
 
 // printConfigs prints the requested keys, or all keys if none were requested.
-func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []inspect.ConfigValue) error {
+func printConfigs(s *Session, cmd *cobra.Command, target configTarget, values []inspect.ConfigValue) error {
 	for _, key := range target.rest {
 		if !target.lookup(key) && !slices.ContainsFunc(values, func(v inspect.ConfigValue) bool { return v.Key == key }) {
 			return target.unknownKey(key)
@@ -67,9 +67,9 @@ func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []
 			continue
 		}
 		wanted = append(wanted, v)
-		addConfigRow(&table, f.format, v)
+		addConfigRow(&table, s.format, v)
 	}
-	return output.Print(cmd.OutOrStdout(), f.format, wanted, table)
+	return output.Print(cmd.OutOrStdout(), s.format, wanted, table)
 }
 
 // configValueMax is the longest value that the default table shows in its row. It fits any number.
@@ -86,8 +86,8 @@ func addConfigRow(table *output.Rows, format output.Format, v inspect.ConfigValu
 }
 
 // configAsOf prints the dynamic configs at the time of --as-of. The history does not record the brokers' files.
-func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
-	img, err := f.image(cmd)
+func configAsOf(s *Session, cmd *cobra.Command, target configTarget) error {
+	img, err := s.image(cmd)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
 	}
 	values := inspect.DynamicConfigs(img, target.resource())
 	fmt.Fprintln(cmd.ErrOrStderr(), "showing dynamic configs only; defaults and values from broker files are not in the history")
-	return f.printConfigs(cmd, target, values)
+	return printConfigs(s, cmd, target, values)
 }
 
 // describe sends DescribeConfigs for the resource.

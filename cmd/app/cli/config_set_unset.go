@@ -20,15 +20,15 @@ import (
 
 // checkUnset rejects unknown keys, because the controller would report a typo as a success. An unknown key that is
 // currently set, for example by a newer version, is accepted.
-func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []string) error {
+func checkUnset(s *Session, cmd *cobra.Command, target configTarget, keys []string) error {
 	unknown := slices.DeleteFunc(slices.Clone(keys), target.lookup)
 	if len(unknown) == 0 {
 		return nil
 	}
-	if f.onlyBrokers() { // only the quorum lists stored keys that this version does not know
+	if s.onlyBrokers() { // only the quorum lists stored keys that this version does not know
 		return target.unknownKey(unknown[0])
 	}
-	img, err := f.image(cmd)
+	img, err := s.image(cmd)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func configChange(verb, what string) *cobra.Command {
 			"unset": "  skiff config unset topic orders retention.ms",
 		}[verb],
 	}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target, err := parseTarget(args)
 		if err != nil {
@@ -72,11 +72,11 @@ func configChange(verb, what string) *cobra.Command {
 			return err
 		}
 		if verb == "unset" {
-			if err := f.checkUnset(cmd, target, target.rest); err != nil {
+			if err := checkUnset(s, cmd, target, target.rest); err != nil {
 				return err
 			}
 		}
-		return f.mutate(cmd, dryRun, f.alterConfigs(target, changes))
+		return s.mutate(cmd, dryRun, alterConfigs(s, target, changes))
 	}
 	return dryRunFlag(cmd, &dryRun)
 }
@@ -98,7 +98,7 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 }
 
 // alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
-func (f *finder) alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mutation {
+func alterConfigs(s *Session, target configTarget, changes []*controllerv1.ConfigChange) mutation {
 	return mutation{verb: "change configs", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.AlterConfigsRequest{
 			Context: requestContext("AlterConfigs"), ValidateOnly: true,
@@ -106,7 +106,7 @@ func (f *finder) alterConfigs(target configTarget, changes []*controllerv1.Confi
 		}
 		resp, err := c.AlterConfigs(ctx, req)
 		if r := resp.GetDryRun(); slices.ContainsFunc(r.GetRecords(), inspect.ChangesCleanup) {
-			r.Irreversible = append(r.Irreversible, f.deletions(ctx, r.GetRecords())...)
+			r.Irreversible = append(r.Irreversible, listDeletions(ctx, s, r.GetRecords())...)
 		}
 		var out outcome
 		if !dryRun && err == nil {
@@ -145,11 +145,11 @@ func (f *finder) alterConfigs(target configTarget, changes []*controllerv1.Confi
 	}}
 }
 
-// deletions calls [inspect.Cluster.Deletions]. A failure must not stop the change, which may be needed to free a disk.
-func (f *finder) deletions(ctx context.Context, change []*metadatav1.Record) []string {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout/2)
+// listDeletions calls [inspect.Cluster.Deletions]. A failure must not stop the change, which may be needed to free a disk.
+func listDeletions(ctx context.Context, s *Session, change []*metadatav1.Record) []string {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout/2)
 	defer cancel()
-	lines, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]string], error) { return c.Deletions(ctx, change) })
+	lines, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]string], error) { return c.Deletions(ctx, change) })
 	if err != nil {
 		return []string{"retention may delete records that could not be counted: " + err.Error()}
 	}

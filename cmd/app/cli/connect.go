@@ -21,68 +21,68 @@ import (
 
 // needQuorum asks the brokers for the quorum's addresses, if the flags name only brokers. Requests that brokers serve
 // still go to them, because the user's login and ACLs apply there.
-func (f *finder) needQuorum(ctx context.Context) error {
-	if !f.onlyBrokers() || f.found != nil {
+func (s *Session) needQuorum(ctx context.Context) error {
+	if !s.onlyBrokers() || s.found != nil {
 		return nil
 	}
-	cfg, err := f.clusterConfig()
+	cfg, err := s.clusterConfig()
 	if err != nil {
 		return err
 	}
 	cfg.ClientID = inspect.DoctorClientID
 	c := inspect.New(cfg)
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, f.timeout/2)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout/2)
 	defer cancel()
-	f.found, f.clusterID, err = c.FindQuorum(ctx)
+	s.found, s.clusterID, err = c.FindQuorum(ctx)
 	return err
 }
 
 // openWithQuorum is like openCluster, for calls that need the quorum.
-func (f *finder) openWithQuorum(ctx context.Context) (*inspect.Cluster, error) {
-	if err := f.needQuorum(ctx); err != nil {
+func (s *Session) openWithQuorum(ctx context.Context) (*inspect.Cluster, error) {
+	if err := s.needQuorum(ctx); err != nil {
 		return nil, err
 	}
-	return f.openCluster()
+	return s.openCluster()
 }
 
 // quorum returns a quorum client and its bootstrap addresses. It fails if the addresses lead to different clusters.
-func (f *finder) quorum(ctx context.Context) (*client.Client, []string, error) {
-	if err := cmp.Or(f.checkRunning(), f.needQuorum(ctx)); err != nil {
+func (s *Session) quorum(ctx context.Context) (*client.Client, []string, error) {
+	if err := cmp.Or(s.checkRunning(), s.needQuorum(ctx)); err != nil {
 		return nil, nil, err
 	}
-	c, controllers, err := f.anyQuorum()
+	c, controllers, err := s.anyQuorum()
 	if err != nil {
 		return nil, nil, err
 	}
-	if f.clusterID == "" && len(controllers) > 1 {
-		if f.clusterID, err = inspect.IdentifyCluster(ctx, c, controllers); err != nil {
+	if s.clusterID == "" && len(controllers) > 1 {
+		if s.clusterID, err = inspect.IdentifyCluster(ctx, c, controllers); err != nil {
 			c.Close()
 			return nil, nil, err
 		}
 	}
-	c.SetClusterID(f.clusterID)
+	c.SetClusterID(s.clusterID)
 	return c, controllers, nil
 }
 
 // anyQuorum is like quorum, but does not compare the clusters. It is for commands that only report the health.
-func (f *finder) anyQuorum() (*client.Client, []string, error) {
-	found, err := f.find()
+func (s *Session) anyQuorum() (*client.Client, []string, error) {
+	found, err := s.find()
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(found.controllers) == 0 {
 		return nil, nil, inspect.ErrOnlyBrokers
 	}
-	c, err := f.dialQuorum(found.controllers)
+	c, err := s.dialQuorum(found.controllers)
 	return c, found.controllers, err
 }
 
 // withQuorum calls do with a quorum client, within --timeout.
-func (f *finder) withQuorum(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
-	ctx, cancel := f.withTimeout(cmd)
+func (s *Session) withQuorum(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum(ctx)
+	c, _, err := s.quorum(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,8 +106,8 @@ func requestContext(kind string) *controllerv1.RequestContext {
 }
 
 // openCluster returns the cluster that the flags name. The caller closes it.
-func (f *finder) openCluster() (*inspect.Cluster, error) {
-	cfg, err := f.clusterConfig()
+func (s *Session) openCluster() (*inspect.Cluster, error) {
+	cfg, err := s.clusterConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -115,12 +115,12 @@ func (f *finder) openCluster() (*inspect.Cluster, error) {
 }
 
 // clusterConfig returns the addresses and the credentials of the cluster that the flags name.
-func (f *finder) clusterConfig() (cfg inspect.Config, _ error) {
-	found, err := f.find()
+func (s *Session) clusterConfig() (cfg inspect.Config, _ error) {
+	found, err := s.find()
 	if err != nil {
 		return cfg, err
 	}
-	if cfg, err = f.clientConfig(); err != nil {
+	if cfg, err = s.clientConfig(); err != nil {
 		return cfg, err
 	}
 	cfg.Controllers, cfg.Brokers, cfg.ClientAddresses = found.controllers, found.brokers, slices.Concat(found.brokers, found.tlsBrokers)
@@ -128,29 +128,29 @@ func (f *finder) clusterConfig() (cfg inspect.Config, _ error) {
 		cfg.Brokers = found.tlsBrokers
 	}
 	if found.local {
-		cfg.LocalFixes = f.fetchLocalFixes
+		cfg.LocalFixes = s.fetchLocalFixes
 	}
 	return cfg, nil
 }
 
 // readCluster makes one call to the cluster, and prints the warnings of the result.
-func readCluster[T any](f *finder, call func(*inspect.Cluster) (inspect.Result[T], error)) (none T, _ error) {
-	if err := f.checkRunning(); err != nil {
+func readCluster[T any](s *Session, call func(*inspect.Cluster) (inspect.Result[T], error)) (none T, _ error) {
+	if err := s.checkRunning(); err != nil {
 		return none, err
 	}
-	c, err := f.openCluster()
+	c, err := s.openCluster()
 	if err != nil {
 		return none, err
 	}
 	defer c.Close()
 	result, err := call(c)
-	if errors.Is(err, inspect.ErrOnlyBrokers) && f.onlyBrokers() && f.found == nil {
-		if err = f.needQuorum(context.Background()); err == nil {
-			return readCluster(f, call)
+	if errors.Is(err, inspect.ErrOnlyBrokers) && s.onlyBrokers() && s.found == nil {
+		if err = s.needQuorum(context.Background()); err == nil {
+			return readCluster(s, call)
 		}
 	}
-	f.clusterID = cmp.Or(c.ClusterID(), f.clusterID)
-	printWarnings(f.stderr, result.Warnings)
+	s.clusterID = cmp.Or(c.ClusterID(), s.clusterID)
+	printWarnings(s.stderr, result.Warnings)
 	return result.Value, err
 }
 
@@ -161,10 +161,10 @@ func printWarnings(w io.Writer, warnings []string) {
 }
 
 // withAdmin calls do with a Kafka admin client, within --timeout.
-func (f *finder) withAdmin(cmd *cobra.Command, do func(context.Context, *inspect.Admin) error) error {
-	ctx, cancel := f.withTimeout(cmd)
+func (s *Session) withAdmin(cmd *cobra.Command, do func(context.Context, *inspect.Admin) error) error {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	_, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[any], error) {
+	_, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[any], error) {
 		warnings, err := c.WithAdmin(ctx, do)
 		return inspect.Result[any]{Warnings: warnings}, err
 	})

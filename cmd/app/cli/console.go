@@ -42,8 +42,8 @@ logged in. See docs/operate/security.md.`,
 		Example: "  skiff console\n  skiff console --controllers c1:9093,c2:9093,c3:9093 --listen 127.0.0.1:8080\n" +
 			"  skiff console --listen :9600 --auth-sasl SCRAM-SHA-512 --tls-cert tls.crt --tls-key tls.key",
 	}
-	f := addFinder(cmd)
-	f.clientID = inspect.DoctorClientID
+	s := newSession(cmd)
+	s.clientID = inspect.DoctorClientID
 	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
 	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
 	inherited := cmd.Flags().Uint("listen-fd", 0, "serve on this inherited socket, for skiff up")
@@ -58,8 +58,8 @@ logged in. See docs/operate/security.md.`,
 		}
 		ctx, _, stop := untilSignal(cmd.Context())
 		defer stop()
-		noQuorum := f.findQuorum(ctx)
-		cluster, err := f.openCluster()
+		noQuorum := findQuorum(ctx, s)
+		cluster, err := s.openCluster()
 		if err != nil {
 			return err
 		}
@@ -77,34 +77,34 @@ logged in. See docs/operate/security.md.`,
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "The console is at %s\n", access.url(listener.Addr()))
 		if noQuorum == nil {
-			return f.newConsole(cluster, registry).Serve(ctx, listener, access.Access)
+			return newConsole(s, cluster, registry).Serve(ctx, listener, access.Access)
 		}
 		cmd.PrintErrf("warning: the console shows only groups, transactions and records until it finds the quorum; or pass --controllers: %v\n", noQuorum)
-		return f.serveUntilQuorum(ctx, cluster, registry, listener, access.Access)
+		return serveUntilQuorum(ctx, s, cluster, registry, listener, access.Access)
 	}
 	return cmd
 }
 
-func (f *finder) newConsole(cluster *inspect.Cluster, registry *schema.Registry) *console.Console {
-	return console.New(console.Config{Cluster: cluster, Name: f.clusterName(), Aim: aimAt(f.clusterFlags()), Timeout: f.timeout, Registry: registry})
+func newConsole(s *Session, cluster *inspect.Cluster, registry *schema.Registry) *console.Console {
+	return console.New(console.Config{Cluster: cluster, Name: s.clusterName(), Aim: aimAt(s.clusterFlags()), Timeout: s.timeout, Registry: registry})
 }
 
 // serveUntilQuorum serves a console that has only brokers. When it finds the quorum, a complete console takes over the address.
-func (f *finder) serveUntilQuorum(ctx context.Context, brokers *inspect.Cluster, registry *schema.Registry, listener net.Listener, access console.Access) error {
-	first, served := f.newConsole(brokers, registry), make(chan error, 1)
+func serveUntilQuorum(ctx context.Context, s *Session, brokers *inspect.Cluster, registry *schema.Registry, listener net.Listener, access console.Access) error {
+	first, served := newConsole(s, brokers, registry), make(chan error, 1)
 	searching, stop := context.WithCancel(ctx)
 	go func() {
 		defer stop()
 		served <- first.Serve(searching, listener, access)
 	}()
-	found := f.awaitQuorum(searching)
+	found := awaitQuorum(searching, s)
 	stop()
 	if err := <-served; err != nil || !found {
 		return err
 	}
 	brokers.Close()
-	access.Logger.Info("found the quorum", "controllers", strings.Join(f.found, ","))
-	cluster, err := f.openCluster()
+	access.Logger.Info("found the quorum", "controllers", strings.Join(s.found, ","))
+	cluster, err := s.openCluster()
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (f *finder) serveUntilQuorum(ctx context.Context, brokers *inspect.Cluster,
 		return err
 	}
 	defer listener.Close()
-	return f.newConsole(cluster, registry).Serve(ctx, listener, access)
+	return newConsole(s, cluster, registry).Serve(ctx, listener, access)
 }
 
 const (
@@ -124,18 +124,18 @@ const (
 )
 
 // findQuorum is like needQuorum, but lets the console move on to a new cluster at the same addresses.
-func (f *finder) findQuorum(ctx context.Context) error {
+func findQuorum(ctx context.Context, s *Session) error {
 	ctx, cancel := context.WithTimeout(ctx, findQuorumTimeout)
 	defer cancel()
-	err := f.needQuorum(ctx)
-	f.clusterID = ""
+	err := s.needQuorum(ctx)
+	s.clusterID = ""
 	return err
 }
 
 // awaitQuorum repeats findQuorum. It returns false if ctx ends first.
-func (f *finder) awaitQuorum(ctx context.Context) bool {
+func awaitQuorum(ctx context.Context, s *Session) bool {
 	for sleep.For(ctx, findQuorumPause) {
-		if f.findQuorum(ctx) == nil {
+		if findQuorum(ctx, s) == nil {
 			return true
 		}
 	}

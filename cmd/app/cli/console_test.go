@@ -34,14 +34,14 @@ func TestConsoleFindsTheQuorumOfBrokersThatStartLater(t *testing.T) {
 		c.Crash(c.Brokers[0])
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		f, found := c.tool.session(), make(chan bool, 1)
-		go func() { found <- f.awaitQuorum(ctx) }()
+		s, found := c.tool.session(), make(chan bool, 1)
+		go func() { found <- awaitQuorum(ctx, s) }()
 		if time.Sleep(time.Minute); len(found) > 0 {
 			t.Fatal("the search has ended while the broker was down")
 		}
 		c.Start(c.Brokers[0])
-		if !<-found || len(f.found) != 1 {
-			t.Errorf("got the controllers %q, want one", f.found)
+		if !<-found || len(s.found) != 1 {
+			t.Errorf("got the controllers %q, want one", s.found)
 		}
 	})
 }

@@ -17,23 +17,23 @@ import (
 
 // Every connection of the tool gets its TLS and SASL settings from this file. TestCommandsDialInOnePlace checks that.
 
-func (f *finder) commandConfigFlag(flags *pflag.FlagSet) {
-	flags.StringVar(&f.commandConfig, "command-config", os.Getenv("SKIFF_COMMAND_CONFIG"), "`FILE` with Kafka's client keys for TLS and SASL (env SKIFF_COMMAND_CONFIG)")
+func (s *Session) commandConfigFlag(flags *pflag.FlagSet) {
+	flags.StringVar(&s.commandConfig, "command-config", os.Getenv("SKIFF_COMMAND_CONFIG"), "`FILE` with Kafka's client keys for TLS and SASL (env SKIFF_COMMAND_CONFIG)")
 }
 
 // credentials reads the security settings. Order of precedence: --command-config, the profile or else
 // SKIFF_COMMAND_CONFIG, the super user of a local cluster, and the node's certificate in a container.
-func (f *finder) credentials() (*config.Client, error) {
-	if err := f.checkProfile(); err != nil {
+func (s *Session) credentials() (*config.Client, error) {
+	if err := s.checkProfile(); err != nil {
 		return nil, err
 	}
-	if f.commandConfig != "" {
-		return config.LoadClient(f.commandConfig)
+	if s.commandConfig != "" {
+		return config.LoadClient(s.commandConfig)
 	}
-	if path := f.localCredentials(); path != "" {
+	if path := s.localCredentials(); path != "" {
 		return config.LoadClient(path)
 	}
-	if !inContainerImage() || f.onlyBrokers() || f.profile != "" {
+	if !inContainerImage() || s.onlyBrokers() || s.profile != "" {
 		return &config.Client{}, nil
 	}
 	c, err := config.LoadRunningContainer("/", os.Environ())
@@ -45,12 +45,12 @@ func (f *finder) credentials() (*config.Client, error) {
 }
 
 // localCredentials returns a file that `skiff up --secure` wrote, or "" if the command is for another cluster.
-func (f *finder) localCredentials() string {
-	state, err := localcluster.ReadState(f.data)
+func (s *Session) localCredentials() string {
+	state, err := localcluster.ReadState(s.data)
 	if err != nil || !state.Secure {
 		return "" // find reports the error if the directory matters
 	}
-	found, err := f.find()
+	found, err := s.find()
 	if err != nil {
 		return ""
 	}
@@ -58,15 +58,15 @@ func (f *finder) localCredentials() string {
 	if slices.ContainsFunc(slices.Concat(found.brokers, found.controllers), func(a string) bool { return !slices.Contains(own, a) }) {
 		return ""
 	}
-	if len(f.bootstrap) > 0 && !slices.Contains(state.TLSAddresses(), f.bootstrap[0]) {
-		return localcluster.Secrets(f.data).PasswordConfig()
+	if len(s.bootstrap) > 0 && !slices.Contains(state.TLSAddresses(), s.bootstrap[0]) {
+		return localcluster.Secrets(s.data).PasswordConfig()
 	}
-	return localcluster.Secrets(f.data).CertificateConfig()
+	return localcluster.Secrets(s.data).CertificateConfig()
 }
 
 // quorumTLS returns the certificates for connections to quorum nodes, or nil for plaintext.
-func (f *finder) quorumTLS() (*tlsfiles.Store, error) {
-	credentials, err := f.credentials()
+func (s *Session) quorumTLS() (*tlsfiles.Store, error) {
+	credentials, err := s.credentials()
 	if err != nil {
 		return nil, err
 	}
@@ -74,21 +74,21 @@ func (f *finder) quorumTLS() (*tlsfiles.Store, error) {
 }
 
 // dialQuorum returns a client for the given quorum nodes.
-func (f *finder) dialQuorum(controllers []string) (*client.Client, error) {
-	store, err := f.quorumTLS()
+func (s *Session) dialQuorum(controllers []string) (*client.Client, error) {
+	store, err := s.quorumTLS()
 	if err != nil {
 		return nil, err
 	}
-	return client.New(client.Config{Controllers: controllers, TLS: store, Dial: f.dial, StopOnCertificate: true})
+	return client.New(client.Config{Controllers: controllers, TLS: store, Dial: s.dial, StopOnCertificate: true})
 }
 
 // clientConfig returns the settings for package inspect, without addresses.
-func (f *finder) clientConfig() (inspect.Config, error) {
-	credentials, err := f.credentials()
+func (s *Session) clientConfig() (inspect.Config, error) {
+	credentials, err := s.credentials()
 	if err != nil {
 		return inspect.Config{}, err
 	}
-	return inspect.Config{ClusterID: f.clusterID, Credentials: *credentials, Timeout: f.timeout, ClientID: f.clientID, Version: daemon.Version(), Dial: f.dial}, nil
+	return inspect.Config{ClusterID: s.clusterID, Credentials: *credentials, Timeout: s.timeout, ClientID: s.clientID, Version: daemon.Version(), Dial: s.dial}, nil
 }
 
 type dialKey struct{}

@@ -41,7 +41,7 @@ by default; see admin.listeners. The default FILE is skiff-bundle-TIME.tar.gz; -
 
 // bundling holds the flags of `skiff debug bundle`.
 type bundling struct {
-	f         *finder
+	session   *Session
 	admins    []string
 	tokenFile string
 	overwrite bool
@@ -49,19 +49,19 @@ type bundling struct {
 
 func debugCommand() *cobra.Command {
 	cmd := parentCommand("debug", "Collect the state of a cluster for a bug report")
-	cmd.AddCommand(addFinder(cmd).debugBundle())
+	cmd.AddCommand(debugBundle(newSession(cmd)))
 	return cmd
 }
 
-func (f *finder) debugBundle() *cobra.Command {
-	b := &bundling{f: f}
+func debugBundle(s *Session) *cobra.Command {
+	b := &bundling{session: s}
 	cmd := &cobra.Command{
 		Use: "bundle [FILE|-]", Short: "Save status, metrics, configuration and history of all nodes in one file, without secrets", Long: bundleHelp,
 		Example: "  skiff debug bundle\n  skiff debug bundle outage.tar.gz --admin c1:9644,b1:9645 --admin-token-file admin.token",
 		Args:    optionalArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("timeout") {
-				f.timeout = bundleTimeout
+				s.timeout = bundleTimeout
 			}
 			path := time.Now().UTC().Format("skiff-bundle-20060102T150405Z") + ".tar.gz"
 			if len(args) > 0 {
@@ -102,7 +102,7 @@ func (b *bundling) run(cmd *cobra.Command, path string) error {
 		Bytes int    `json:"bytes"`
 		bundle.Manifest
 	}{path, len(data), manifest}
-	return output.Print(report, b.f.format, value, bundleTable(path, len(data), manifest))
+	return output.Print(report, b.session.format, value, bundleTable(path, len(data), manifest))
 }
 
 // destination checks the path before the collection starts, and returns the function that writes the bundle.
@@ -125,10 +125,10 @@ func (b *bundling) collect(ctx context.Context, progress *output.Progress) (data
 	o := bundle.Options{Admins: b.admins, Progress: func(done, total int) {
 		progress.Update(output.Task{Name: "collecting", Done: int64(done), Total: int64(total), Unit: "parts"})
 	}}
-	if err := b.f.needQuorum(ctx); err != nil {
+	if err := b.session.needQuorum(ctx); err != nil {
 		fmt.Fprintln(progress, "warning:", err)
 	}
-	if o.Cluster, err = b.f.clusterConfig(); err != nil {
+	if o.Cluster, err = b.session.clusterConfig(); err != nil {
 		return nil, m, err
 	}
 	if b.tokenFile != "" {
@@ -139,7 +139,7 @@ func (b *bundling) collect(ctx context.Context, progress *output.Progress) (data
 		o.AdminToken = strings.TrimSpace(string(token))
 	}
 	if o.Cluster.LocalFixes != nil && len(o.Admins) == 0 { // the cluster of `skiff up`
-		state, err := localcluster.ReadState(b.f.data)
+		state, err := localcluster.ReadState(b.session.data)
 		if err != nil {
 			return nil, m, err
 		}

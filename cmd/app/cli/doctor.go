@@ -23,15 +23,15 @@ It needs Describe on the cluster. With --bootstrap-server, this machine must be 
 Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 		Example: "  skiff doctor --controllers c1:9093,c2:9093,c3:9093\n  skiff doctor -o json",
 	}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		ctx, cancel := f.withTimeout(cmd)
+		ctx, cancel := s.withTimeout(cmd)
 		defer cancel()
-		report, err := f.examine(ctx)
+		report, err := examine(ctx, s)
 		if err != nil {
 			return err
 		}
-		if err := output.Print(cmd.OutOrStdout(), f.format, report, doctorTable(report)); err != nil || report.Healthy {
+		if err := output.Print(cmd.OutOrStdout(), s.format, report, doctorTable(report)); err != nil || report.Healthy {
 			return err
 		}
 		return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the cluster is not healthy"}
@@ -39,8 +39,8 @@ Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 	return cmd
 }
 
-func (f *finder) examine(ctx context.Context) (*inspect.Report, error) {
-	c, err := f.openWithQuorum(ctx)
+func examine(ctx context.Context, s *Session) (*inspect.Report, error) {
+	c, err := s.openWithQuorum(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -12,20 +12,20 @@ import (
 )
 
 // fetchLocalFixes asks `skiff up` for the state of its processes. If that fails, the general advice applies.
-func (f *finder) fetchLocalFixes(ctx context.Context) inspect.LocalFixes {
-	up, err := localcluster.NewClient(f.data)
+func (s *Session) fetchLocalFixes(ctx context.Context) inspect.LocalFixes {
+	up, err := localcluster.NewClient(s.data)
 	if err != nil {
 		return inspect.LocalFixes{}
 	}
 	var flags []string
-	if f.dataFlag() && f.data != dataDefault() {
-		flags = []string{"--data", f.data}
+	if s.dataFlag() && s.data != dataDefault() {
+		flags = []string{"--data", s.data}
 	}
-	ctx, cancel := context.WithTimeout(ctx, f.timeout/10)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout/10)
 	defer cancel()
 	nodes, err := up.List(ctx)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
-		return inspect.LocalFixes{Cluster: advice.Next("start the cluster with `skiff up --data %s`", f.data)}
+		return inspect.LocalFixes{Cluster: advice.Next("start the cluster with `skiff up --data %s`", s.data)}
 	}
 	return localFixesOf(nodes, flags)
 }

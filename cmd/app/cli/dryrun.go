@@ -74,10 +74,10 @@ type dryRunCluster struct {
 	Changed       int32 `json:"changed_partitions"`
 }
 
-func (f *finder) printDryRun(cmd *cobra.Command, out outcome) error {
+func (s *Session) printDryRun(cmd *cobra.Command, out outcome) error {
 	view := dryRunViewOf(out)
 	fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
-	return output.Print(cmd.OutOrStdout(), f.format, view, view.table())
+	return output.Print(cmd.OutOrStdout(), s.format, view, view.table())
 }
 
 func dryRunViewOf(out outcome) dryRunView {

@@ -28,15 +28,15 @@ with the most complete log among those that have reported. Records that only the
 are lost. Until recovery.election.wait.ms has passed, it also requires --now.`,
 		Example: "  skiff elect --preferred\n  skiff elect --unclean --dry-run orders-0\n  skiff quorum awaiting\n  skiff elect --awaiting --dry-run\n  skiff elect --awaiting --now orders-0",
 	}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {
 		switch {
 		case awaiting && !preferred && !unclean:
-			return f.electAwaiting(cmd, names, now, dryRun)
+			return electAwaiting(s, cmd, names, now, dryRun)
 		case preferred && !awaiting && !unclean && !now:
-			return f.elect(cmd, controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, names, dryRun)
+			return elect(s, cmd, controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, names, dryRun)
 		case unclean && !awaiting && !preferred && !now:
-			return f.elect(cmd, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, names, dryRun)
+			return elect(s, cmd, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, names, dryRun)
 		}
 		return exit.Usage("pass exactly one of --preferred, --unclean and --awaiting; --now requires --awaiting", "missing or conflicting election type")
 	}
@@ -50,7 +50,7 @@ are lost. Until recovery.election.wait.ms has passed, it also requires --now.`,
 }
 
 // elect requests preferred or unclean elections.
-func (f *finder) elect(cmd *cobra.Command, kind controllerv1.ElectionType, names []string, dryRun bool) error {
+func elect(s *Session, cmd *cobra.Command, kind controllerv1.ElectionType, names []string, dryRun bool) error {
 	var partitions []*controllerv1.TopicPartition
 	for _, name := range names {
 		topic, partition, err := parsePartition(name)
@@ -59,7 +59,7 @@ func (f *finder) elect(cmd *cobra.Command, kind controllerv1.ElectionType, names
 		}
 		partitions = append(partitions, &controllerv1.TopicPartition{Topic: topic, PartitionId: partition})
 	}
-	return f.mutate(cmd, dryRun, mutation{verb: "elect", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+	return s.mutate(cmd, dryRun, mutation{verb: "elect", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		resp, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{Context: requestContext("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun})
 		out := outcome{dryRun: resp.GetDryRun()}
 		for _, p := range resp.GetPartitions() {

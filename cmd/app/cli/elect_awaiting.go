@@ -19,14 +19,14 @@ type electAwaitingResult struct {
 }
 
 // electAwaiting elects leaders among the replicas that have reported so far.
-func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun bool) error {
+func electAwaiting(s *Session, cmd *cobra.Command, names []string, now, dryRun bool) error {
 	partitions, err := parsePartitions(names)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := f.withTimeout(cmd)
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum(ctx)
+	c, _, err := s.quorum(ctx)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 	if dryRun {
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
 	}
-	if err := output.Print(cmd.OutOrStdout(), f.format, value, table); err != nil {
+	if err := output.Print(cmd.OutOrStdout(), s.format, value, table); err != nil {
 		return err
 	}
 	if len(value.Refused) > 0 {

@@ -35,27 +35,27 @@ Exits with 10 if the topic, partition, broker or group is unhealthy.`,
 			return err
 		},
 	}
-	f := addFinder(cmd)
-	f.asOfFlag(cmd)
+	s := newSession(cmd)
+	s.asOfFlag(cmd)
 	var q inspect.Question
 	cmd.Flags().Int32Var(&q.NewPartitions, "partitions", -1, "if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
 	cmd.Flags().Int16Var(&q.NewReplicas, "replication-factor", -1, "if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if namesGroup(args) {
-			return f.explainGroup(cmd, args[1])
+			return explainGroup(s, cmd, args[1])
 		}
 		subject, err := historyRequest(args, "", "")
 		if err != nil {
 			return err
 		}
-		q.Broker, q.Topic, q.Partition, q.Moment = subject.BrokerId, subject.GetTopic(), subject.PartitionId, f.asOf
-		ctx, cancel := f.withTimeout(cmd)
+		q.Broker, q.Topic, q.Partition, q.Moment = subject.BrokerId, subject.GetTopic(), subject.PartitionId, s.asOf
+		ctx, cancel := s.withTimeout(cmd)
 		defer cancel()
-		list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]explain.Explanation], error) { return c.Explain(ctx, q) })
+		list, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]explain.Explanation], error) { return c.Explain(ctx, q) })
 		if err != nil {
 			return err
 		}
-		return printExplanations(cmd, f.format, list)
+		return printExplanations(cmd, s.format, list)
 	}
 	return cmd
 }

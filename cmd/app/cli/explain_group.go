@@ -19,7 +19,7 @@ const explainGroupFor = time.Minute
 // namesGroup reports whether the arguments of explain are "group NAME". A single "group" is a topic.
 func namesGroup(args []string) bool { return len(args) == 2 && args[0] == "group" }
 
-func (f *finder) explainGroup(cmd *cobra.Command, name string) error {
+func explainGroup(s *Session, cmd *cobra.Command, name string) error {
 	for _, flag := range []string{"as-of", "partitions", "replication-factor"} {
 		if cmd.Flags().Changed(flag) {
 			return exit.Usage("leave it out; only the current state of a group is known", "--%s does not apply to a group", flag)
@@ -27,26 +27,26 @@ func (f *finder) explainGroup(cmd *cobra.Command, name string) error {
 	}
 	limit := explainGroupFor
 	if cmd.Flags().Changed("timeout") {
-		limit = f.timeout
+		limit = s.timeout
 	}
-	f.stderr = cmd.ErrOrStderr()
+	s.stderr = cmd.ErrOrStderr()
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
-	g, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[lag.Group], error) {
-		return c.GroupMonitor(nil).Explain(ctx, name, func() { fmt.Fprintf(f.stderr, "watching the group's commits for up to %s\n", limit) })
+	g, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[lag.Group], error) {
+		return c.GroupMonitor(nil).Explain(ctx, name, func() { fmt.Fprintf(s.stderr, "watching the group's commits for up to %s\n", limit) })
 	})
 	e := g.Explanation()
 	if err != nil { // a refusal can be the reason why the group does not exist
 		g, e = lag.Group{Group: name, Coordinator: -1}, explain.Explanation{Subject: "group " + name, State: err.Error()}
 	}
-	ctx, cancel = f.withTimeout(cmd)
+	ctx, cancel = s.withTimeout(cmd)
 	defer cancel()
-	if c, unusable := f.openWithQuorum(ctx); unusable == nil && f.checkRunning() == nil {
+	if c, unusable := s.openWithQuorum(ctx); unusable == nil && s.checkRunning() == nil {
 		defer c.Close()
 		c.ExplainGroup(ctx, g, &e)
 	}
 	if err != nil && len(e.Findings) == 0 {
 		return err
 	}
-	return printExplanations(cmd, f.format, []explain.Explanation{e})
+	return printExplanations(cmd, s.format, []explain.Explanation{e})
 }

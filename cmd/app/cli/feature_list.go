@@ -16,11 +16,11 @@ type listedFeature struct {
 	Max int32 `json:"supported_max"`
 }
 
-func (f *finder) featureList() *cobra.Command {
+func featureList(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List features with their current and supported levels", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			img, err := f.publicImage(cmd)
+			img, err := s.publicImage(cmd)
 			if err != nil {
 				return err
 			}
@@ -32,7 +32,7 @@ func (f *finder) featureList() *cobra.Command {
 				list = append(list, l)
 				table.Add(l.Name, l.Level, l.Min, l.Max)
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			return output.Print(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpdateType) *cobra.Command {
+func featureUpdate(s *Session, verb, short string, kind controllerv1.FeatureUpdateType) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
 		Use: verb + " NAME=LEVEL...", Short: short, Args: atLeastOneArg,
@@ -37,9 +37,9 @@ func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpda
 				return out, err
 			}}
 			if !dryRun {
-				f.warnIrreversible(cmd, change)
+				s.warnIrreversible(cmd, change)
 			}
-			return f.mutate(cmd, dryRun, change)
+			return s.mutate(cmd, dryRun, change)
 		},
 	}
 	return dryRunFlag(cmd, &dryRun)

@@ -14,8 +14,8 @@ import (
 // groupCommand manages consumer groups over the Kafka protocol.
 func groupCommand() *cobra.Command {
 	cmd := parentCommand("group", "List, describe, reset and delete consumer groups")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.groupList(), f.groupDescribe(), f.groupReset(), f.groupDelete())
+	s := newSession(cmd)
+	cmd.AddCommand(groupList(s), groupDescribe(s), groupReset(s), groupDelete(s))
 	return cmd
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
-func (f *finder) groupDelete() *cobra.Command {
+func groupDelete(s *Session) *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
 		Use: "delete GROUP...", Short: "Delete inactive groups and their committed offsets", Args: atLeastOneArg,
@@ -22,7 +22,7 @@ func (f *finder) groupDelete() *cobra.Command {
 					return err
 				}
 			}
-			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+			return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 				deleted := []string{}
 				var failed failures
 				table := output.Rows{Head: []string{"deleted"}}
@@ -40,7 +40,7 @@ func (f *finder) groupDelete() *cobra.Command {
 				if dryRun {
 					fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 				}
-				return failed.report(cmd.OutOrStdout(), f.format, deleted, table)
+				return failed.report(cmd.OutOrStdout(), s.format, deleted, table)
 			})
 		},
 	}

@@ -21,7 +21,7 @@ type groupView struct {
 	interval       time.Duration
 }
 
-func (f *finder) groupDescribe() *cobra.Command {
+func groupDescribe(s *Session) *cobra.Command {
 	var v groupView
 	cmd := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show a group's lag in records and in seconds, its offsets and its members", Args: atLeastOneArg,
@@ -37,11 +37,11 @@ The command needs Describe on the group and its topics. LAG TIME also needs Read
 			case v.interval < watchIntervalMin:
 				return exit.Usage("pass --interval "+watchIntervalMin.String()+" or more", "--interval %s is too short", v.interval)
 			case v.watch:
-				return f.watchGroups(cmd, names, v)
+				return watchGroups(s, cmd, names, v)
 			}
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			all, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) {
+			all, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) {
 				return c.GroupMonitor(nil).Describe(ctx, names)
 			})
 			if err != nil {
@@ -49,7 +49,7 @@ The command needs Describe on the group and its topics. LAG TIME also needs Read
 			}
 			groups, failed := splitGroups(all)
 			if len(groups) > 0 {
-				err = v.print(cmd.OutOrStdout(), f.format, groups)
+				err = v.print(cmd.OutOrStdout(), s.format, groups)
 			}
 			return cmp.Or(err, failed)
 		},

@@ -10,13 +10,13 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
-func (f *finder) groupList() *cobra.Command {
+func groupList(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List consumer groups with their total lag in records", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			groups, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) { return c.GroupMonitor(nil).List(ctx) })
+			groups, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) { return c.GroupMonitor(nil).List(ctx) })
 			if err != nil {
 				return err
 			}
@@ -25,11 +25,11 @@ func (f *finder) groupList() *cobra.Command {
 				Head: []string{"group", "type", "state", "members", "lag", "protocol type", "coordinator", "topics"},
 				Wide: []string{"protocol type", "coordinator"},
 			}
-			for _, s := range list {
-				table.Add(s.Group, s.Type, s.State, offsetText(s.Members), offsetText(s.Lag), s.ProtocolType, s.Coordinator, strings.Join(s.Topics, " "))
-				noteOmitted(&table, s.Lag, s.Omitted)
+			for _, summary := range list {
+				table.Add(summary.Group, summary.Type, summary.State, offsetText(summary.Members), offsetText(summary.Lag), summary.ProtocolType, summary.Coordinator, strings.Join(summary.Topics, " "))
+				noteOmitted(&table, summary.Lag, summary.Omitted)
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			return output.Print(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 }

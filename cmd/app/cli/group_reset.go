@@ -65,7 +65,7 @@ type movedOffset struct {
 	After     int64  `json:"after"`
 }
 
-func (f *finder) groupReset() *cobra.Command {
+func groupReset(s *Session) *cobra.Command {
 	to := resetTarget{offset: -1}
 	dryRun, create := false, false
 	cmd := &cobra.Command{
@@ -91,7 +91,7 @@ exist, unless you pass --create.`,
 		if err := to.check(); err != nil {
 			return err
 		}
-		return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+		return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 			topics, err := admin.ListTopics(ctx)
 			if err != nil {
 				return err
@@ -111,7 +111,7 @@ exist, unless you pass --create.`,
 			if dryRun {
 				fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, moved, table)
+			return output.Print(cmd.OutOrStdout(), s.format, moved, table)
 		})
 	}
 	flags := cmd.Flags()

@@ -21,24 +21,24 @@ const watchIntervalMin = 100 * time.Millisecond
 
 // watchGroups samples groups until a signal arrives. Only the first sample must succeed, so that a wrong name or address
 // ends the command and a failover does not.
-func (f *finder) watchGroups(cmd *cobra.Command, names []string, v groupView) error {
+func watchGroups(s *Session, cmd *cobra.Command, names []string, v groupView) error {
 	ctx := cmd.Context()
-	if f.dial == nil { // a test in a synctest bubble cannot receive signals
+	if s.dial == nil { // a test in a synctest bubble cannot receive signals
 		interrupted, _, stop := untilSignal(ctx)
 		defer stop()
 		ctx = interrupted
 	}
-	if err := f.checkRunning(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return err
 	}
-	c, err := f.openCluster()
+	c, err := s.openCluster()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	monitor, screen := c.GroupMonitor(nil), output.NewScreen(cmd.OutOrStdout())
 	for first := true; first || sleep.For(ctx, v.interval); first = false {
-		limited, cancel := context.WithTimeout(ctx, f.timeout)
+		limited, cancel := context.WithTimeout(ctx, s.timeout)
 		r, err := monitor.Describe(limited, names)
 		cancel()
 		groups, failed := splitGroups(r.Value)
@@ -50,14 +50,14 @@ func (f *finder) watchGroups(cmd *cobra.Command, names []string, v groupView) er
 		case err != nil:
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the sample of %s failed, trying again: %v", timestampText(time.Now().UnixMilli()), err))
 		}
-		if f.format.IsTable() {
+		if s.format.IsTable() {
 			err = screen.Draw(func(w io.Writer) error {
 				printWarnings(w, r.Warnings) // first, because a terminal cuts the end of a frame
-				return v.print(w, f.format, groups)
+				return v.print(w, s.format, groups)
 			})
 		} else {
 			printWarnings(cmd.ErrOrStderr(), r.Warnings)
-			err = streamGroups(cmd.OutOrStdout(), f.format, groups)
+			err = streamGroups(cmd.OutOrStdout(), s.format, groups)
 		}
 		if err != nil {
 			return err

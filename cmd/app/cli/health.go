@@ -20,7 +20,7 @@ const healthTimeout = 3 * time.Second
 func healthCommand() *cobra.Command {
 	var admins, controllers []string
 	var inSync, ifNode bool
-	f := localFinder(dataDefault(), healthTimeout)
+	s := localSession(dataDefault(), healthTimeout)
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check that the local nodes are ready and the quorum has an active controller",
@@ -53,8 +53,8 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 					}
 				}
 			}
-			f.controllers = controllers
-			if err := f.checkLocalHealth(cmd.Context(), admins, inSync); err != nil {
+			s.controllers = controllers
+			if err := checkLocalHealth(cmd.Context(), s, admins, inSync); err != nil {
 				return &exit.Error{Code: exit.CodeUnhealthy, Cause: err.Error(), Fix: "read the node's log, and run `skiff quorum status`", Err: err}
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "healthy")
@@ -65,14 +65,14 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 	cmd.Flags().StringSliceVar(&controllers, "controllers", []string{"127.0.0.1:9093"}, "addresses of the quorum nodes, `host:port,...`")
 	cmd.Flags().BoolVar(&inSync, "in-sync", false, "also require that a broker has been in all its ISRs since it started; use it for rolling restarts")
 	cmd.Flags().BoolVar(&ifNode, "if-node", false, "succeed in a container of the image that runs no node, such as one for clients")
-	f.commandConfigFlag(cmd.Flags())
+	s.commandConfigFlag(cmd.Flags())
 	return cmd
 }
 
-func (f *finder) checkLocalHealth(ctx context.Context, admins []string, inSync bool) error {
+func checkLocalHealth(ctx context.Context, s *Session, admins []string, inSync bool) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	quorum, controllers, err := f.anyQuorum()
+	quorum, controllers, err := s.anyQuorum()
 	if err != nil {
 		return err
 	}

@@ -34,23 +34,23 @@ ago).`,
 			return err
 		},
 	}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req, err := historyRequest(args, since, until)
 		if err != nil {
 			return err
 		}
 		req.Newest, req.Principal = newest, by
-		ctx, cancel := f.withTimeout(cmd)
+		ctx, cancel := s.withTimeout(cmd)
 		defer cancel()
-		history, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[inspect.History], error) { return c.History(ctx, req) })
+		history, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[inspect.History], error) { return c.History(ctx, req) })
 		for _, note := range history.Notes {
-			fmt.Fprintln(f.stderr, note)
+			fmt.Fprintln(s.stderr, note)
 		}
 		if err != nil {
 			return err
 		}
-		return output.Print(cmd.OutOrStdout(), f.format, history.Changes, historyTable(history.Events, history.Topic))
+		return output.Print(cmd.OutOrStdout(), s.format, history.Changes, historyTable(history.Events, history.Topic))
 	}
 	cmd.Flags().Var(&since, "since", "start at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
 	cmd.Flags().Var(&until, "until", "stop at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")

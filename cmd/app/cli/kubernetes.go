@@ -106,7 +106,8 @@ func releaseCommand(use, short string, run func(context.Context, *kubernetes.Rel
 			root.SetErr(output.ProgressOf(cmd.ErrOrStderr()))
 			return root.ExecuteContext(ctx)
 		}
-		r.ClusterID = addFinder(&cobra.Command{}).runningClusterID
+		s := newSession(&cobra.Command{})
+		r.ClusterID = func(ctx context.Context) (string, error) { return runningClusterID(ctx, s) }
 		ctx, _, stop := untilSignal(cmd.Context())
 		defer stop()
 		return run(ctx, r)
@@ -115,10 +116,10 @@ func releaseCommand(use, short string, run func(context.Context, *kubernetes.Rel
 }
 
 // runningClusterID returns the cluster id of the active controller.
-func (f *finder) runningClusterID(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+func runningClusterID(ctx context.Context, s *Session) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	c, _, err := f.anyQuorum()
+	c, _, err := s.anyQuorum()
 	if err != nil {
 		return "", err
 	}

@@ -47,30 +47,30 @@ func item(name string, err *controllerv1.Error) itemOutcome {
 }
 
 // mutate sends a mutation, or its dry run, and prints the result.
-func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
+func (s *Session) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
 	if dryRun {
 		what.sendViaBroker = nil
 	}
-	out, err := f.send(cmd, what, dryRun)
+	out, err := s.send(cmd, what, dryRun)
 	if err != nil {
 		return err
 	}
-	return f.printOutcome(cmd, dryRun, what.verb, out)
+	return s.printOutcome(cmd, dryRun, what.verb, out)
 }
 
 // printOutcome prints the result of a mutation, and returns an error if an item was rejected.
-func (f *finder) printOutcome(cmd *cobra.Command, dryRun bool, verb string, out outcome) (err error) {
+func (s *Session) printOutcome(cmd *cobra.Command, dryRun bool, verb string, out outcome) (err error) {
 	for _, note := range out.notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	}
 	if dryRun {
-		err = f.printDryRun(cmd, out)
+		err = s.printDryRun(cmd, out)
 	} else {
 		table := output.Rows{Head: []string{"done", "item"}}
 		for _, i := range out.items {
 			table.Add(i.Done, i.Item)
 		}
-		err = output.Print(cmd.OutOrStdout(), f.format, out.items, table)
+		err = output.Print(cmd.OutOrStdout(), s.format, out.items, table)
 		if len(out.items) == 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s: there is nothing to do\n", verb)
 		}
@@ -82,8 +82,8 @@ func (f *finder) printOutcome(cmd *cobra.Command, dryRun bool, verb string, out 
 }
 
 // validate does a dry run, and returns an error if the controller would reject the mutation.
-func (f *finder) validate(cmd *cobra.Command, what mutation) error {
-	out, err := f.send(cmd, what, true)
+func (s *Session) validate(cmd *cobra.Command, what mutation) error {
+	out, err := s.send(cmd, what, true)
 	if err != nil {
 		return err
 	}
@@ -92,8 +92,8 @@ func (f *finder) validate(cmd *cobra.Command, what mutation) error {
 
 // warnIrreversible prints the irreversible effects of a mutation before it is sent. It ignores a failed dry run,
 // because the real request will report the error.
-func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
-	out, err := f.send(cmd, what, true)
+func (s *Session) warnIrreversible(cmd *cobra.Command, what mutation) {
+	out, err := s.send(cmd, what, true)
 	if err != nil {
 		return
 	}
@@ -103,20 +103,20 @@ func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
 }
 
 // send returns the result of a mutation or of its dry run.
-func (f *finder) send(cmd *cobra.Command, what mutation, dryRun bool) (out outcome, err error) {
+func (s *Session) send(cmd *cobra.Command, what mutation, dryRun bool) (out outcome, err error) {
 	progress := output.ProgressOf(cmd.ErrOrStderr())
 	defer progress.Clear()
 	progress.Update(output.Task{Name: what.verb}) // even a drain is a single request, so only its duration is known
-	if what.sendViaBroker != nil && f.onlyBrokers() {
-		err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) (err error) {
+	if what.sendViaBroker != nil && s.onlyBrokers() {
+		err = s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) (err error) {
 			out, err = what.sendViaBroker(ctx, viaBroker{admin.Kafka}, dryRun)
 			return err
 		})
 		return out, err
 	}
-	ctx, cancel := f.withTimeout(cmd)
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum(ctx)
+	c, _, err := s.quorum(ctx)
 	if err != nil {
 		return outcome{}, err
 	}

@@ -27,13 +27,13 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, up *localcluster.Client, 
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), f.wait)
 	defer cancel()
-	target := localFinder(f.data, f.wait)
+	target := localSession(f.data, f.wait)
 	for _, spec := range cluster.Nodes {
 		restarted := slices.ContainsFunc(nodes, func(n localcluster.Node) bool { return n.Name == spec.Name })
 		if !restarted || spec.Role != localcluster.Broker {
 			continue
 		}
-		err := target.awaitInSync(ctx, spec, up)
+		err := awaitInSync(ctx, target, spec, up)
 		if errors.Is(err, errExited) {
 			return exit.Failed("repair the cause, and restart it again", "%w", err)
 		}
@@ -45,10 +45,10 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, up *localcluster.Client, 
 }
 
 // awaitInSync polls until checkInSync succeeds. On a timeout it returns the last reason that it found.
-func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec, up *localcluster.Client) error {
+func awaitInSync(ctx context.Context, s *Session, spec localcluster.Spec, up *localcluster.Client) error {
 	ticker := time.NewTicker(nodePoll)
 	defer ticker.Stop()
-	reason := f.checkInSync(ctx, spec)
+	reason := checkInSync(ctx, s, spec)
 	for reason != nil {
 		select {
 		case <-ctx.Done():
@@ -62,7 +62,7 @@ func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec, up *lo
 			}
 		}
 		if err == nil {
-			err = f.checkInSync(ctx, spec)
+			err = checkInSync(ctx, s, spec)
 		}
 		if ctx.Err() == nil {
 			reason = err
@@ -73,7 +73,7 @@ func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec, up *lo
 
 // checkInSync returns nil if the broker is ready and in all its ISRs. It queries the process first, because the
 // metadata may still show the ISRs of the previous process.
-func (f *finder) checkInSync(ctx context.Context, spec localcluster.Spec) error {
+func checkInSync(ctx context.Context, s *Session, spec localcluster.Spec) error {
 	status, err := localcluster.FetchStatus(ctx, spec)
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func (f *finder) checkInSync(ctx context.Context, spec localcluster.Spec) error 
 	if !status.Ready {
 		return errors.New(status.NotReadyReason)
 	}
-	img, err := f.imageAt(ctx, "")
+	img, err := s.imageAt(ctx, "")
 	if err != nil {
 		return err
 	}

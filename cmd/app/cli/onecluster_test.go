@@ -58,14 +58,14 @@ func TestClusterThatRespondsLateIsNeverUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own, other := quorumtest.New(t, 3, nil), quorumtest.New(t, 1, nil)
 		other.Net.Delay("c1", "tool", 2*slowNodeGrace)
-		f := mistypedTool(own, other).session()
+		s := mistypedTool(own, other).session()
 		for range 2 { // a command may make several clients
-			c, _, err := f.quorum(t.Context())
+			c, _, err := s.quorum(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			own.Stop()
-			ctx, cancel := context.WithTimeout(t.Context(), f.timeout)
+			ctx, cancel := context.WithTimeout(t.Context(), s.timeout)
 			_, err = c.ActiveStatus(ctx)
 			if cancel(); err == nil {
 				t.Error("the client has used the other cluster")

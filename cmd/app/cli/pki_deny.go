@@ -42,13 +42,13 @@ active controller; without one, set tls.denied.peers. "skiff pki allow" undoes i
   skiff pki deny --cert stolen.crt
   skiff pki deny skiff://prod/broker/4 --except pki/broker-4/` + pki.CertFile,
 	}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		denial, err := flags.denial(args)
 		if err != nil {
 			return err
 		}
-		return f.mutate(cmd, flags.dryRun, mutation{verb: "deny", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		return s.mutate(cmd, flags.dryRun, mutation{verb: "deny", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 			resp, err := c.DenyCertificate(ctx, &controllerv1.DenyCertificateRequest{Context: requestContext("DenyCertificate"), Denial: denial, ValidateOnly: dryRun})
 			if err != nil {
 				return outcome{}, err
@@ -125,9 +125,9 @@ func pkiAllow() *cobra.Command {
 To use the name again without its old certificates, issue a new one, and run
 "skiff pki deny NAME --except FILE" instead.`,
 	}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return f.mutate(cmd, dryRun, mutation{verb: "allow", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		return s.mutate(cmd, dryRun, mutation{verb: "allow", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 			resp, err := c.AllowCertificate(ctx, &controllerv1.AllowCertificateRequest{Context: requestContext("AllowCertificate"), Name: args[0], ValidateOnly: dryRun})
 			out := outcome{dryRun: resp.GetDryRun()}
 			if resp.GetChanged() {
@@ -157,24 +157,24 @@ type shownDenial struct {
 
 func pkiDenied() *cobra.Command {
 	cmd := &cobra.Command{Use: "denied", Short: "List the denied certificates", Args: noArgs}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		resp, err := listDenials.run(f, cmd, &controllerv1.ListDeniedCertificatesRequest{Context: requestContext("ListDeniedCertificates")})
+		resp, err := listDenials.run(s, cmd, &controllerv1.ListDeniedCertificatesRequest{Context: requestContext("ListDeniedCertificates")})
 		if err != nil {
 			return err
 		}
 		list := []shownDenial{}
 		table := output.Rows{Head: []string{"name", "since", "reason", "except"}, Below: []string{"reason", "except"}}
 		for _, d := range resp.GetDenials() {
-			s, except := shownDenial{Name: d.GetName(), Since: instantText(d.GetTimeMs()), Reason: d.GetReason(), ExceptKey: d.GetSuccessorKey()}, ""
-			if s.ExceptKey != "" {
-				s.ExceptAfter = instantText(d.GetSuccessorNotBeforeMs())
-				except = fmt.Sprintf("%.23s..., and those issued after %s", s.ExceptKey, s.ExceptAfter)
+			shown, except := shownDenial{Name: d.GetName(), Since: instantText(d.GetTimeMs()), Reason: d.GetReason(), ExceptKey: d.GetSuccessorKey()}, ""
+			if shown.ExceptKey != "" {
+				shown.ExceptAfter = instantText(d.GetSuccessorNotBeforeMs())
+				except = fmt.Sprintf("%.23s..., and those issued after %s", shown.ExceptKey, shown.ExceptAfter)
 			}
-			list = append(list, s)
-			table.Add(s.Name, s.Since, s.Reason, except)
+			list = append(list, shown)
+			table.Add(shown.Name, shown.Since, shown.Reason, except)
 		}
-		return output.Print(cmd.OutOrStdout(), f.format, list, table)
+		return output.Print(cmd.OutOrStdout(), s.format, list, table)
 	}
-	return f.asOfFlag(cmd)
+	return s.asOfFlag(cmd)
 }

@@ -35,18 +35,18 @@ type profileChoice struct {
 }
 
 // profileFlag adds --profile to a command and its subcommands.
-func (f *finder) profileFlag(cmd *cobra.Command) {
-	cmd.PersistentFlags().StringVar(&f.profile, "profile", "", "use the addresses and the client file of the profile with this `NAME` (env SKIFF_PROFILE)")
+func (s *Session) profileFlag(cmd *cobra.Command) {
+	cmd.PersistentFlags().StringVar(&s.profile, "profile", "", "use the addresses and the client file of the profile with this `NAME` (env SKIFF_PROFILE)")
 	cobra.CheckErr(cmd.RegisterFlagCompletionFunc("profile", completeProfile)) // fails only if the flag does not exist
 }
 
 // useProfile chooses and applies the profile before the command runs. checkProfile reports the result.
-func (f *finder) useProfile(cmd *cobra.Command) {
-	choice, err := f.chooseProfile(cmd)
+func (s *Session) useProfile(cmd *cobra.Command) {
+	choice, err := s.chooseProfile(cmd)
 	if choice.name != "" && err == nil {
-		choice.notes = append(choice.notes, f.applyProfile(cmd, choice)...)
+		choice.notes = append(choice.notes, s.applyProfile(cmd, choice)...)
 	}
-	f.reportProfile = sync.OnceValue(func() error {
+	s.reportProfile = sync.OnceValue(func() error {
 		for _, note := range choice.notes {
 			cmd.PrintErrln(note)
 		}
@@ -56,28 +56,28 @@ func (f *finder) useProfile(cmd *cobra.Command) {
 
 // checkProfile must precede each use of the addresses or the credentials. Its first call prints the profile. Commands
 // that read only local files never call it, so a damaged profile cannot stop them.
-func (f *finder) checkProfile() error {
-	if f.reportProfile == nil {
+func (s *Session) checkProfile() error {
+	if s.reportProfile == nil {
 		return nil
 	}
-	return f.reportProfile()
+	return s.reportProfile()
 }
 
-func (f *finder) chooseProfile(cmd *cobra.Command) (profileChoice, error) {
+func (s *Session) chooseProfile(cmd *cobra.Command) (profileChoice, error) {
 	for _, name := range []string{"profile", "controllers", "bootstrap-server", "config"} {
 		// An unset variable in a script must not select the current profile.
 		if flag := cmd.Flags().Lookup(name); flag != nil && flag.Changed && strings.Trim(flag.Value.String(), "[]") == "" {
 			return profileChoice{}, exit.Usage("give it a value, or omit it", "--%s is empty", name)
 		}
 	}
-	named := len(f.bootstrap) > 0 || len(f.controllers) > 0 || f.config != "" || f.dataFlag()
+	named := len(s.bootstrap) > 0 || len(s.controllers) > 0 || s.config != "" || s.dataFlag()
 	fromEnv := os.Getenv(profileVariable)
 	switch nodes := nodesFlag(cmd); {
-	case f.profile != "" && named:
+	case s.profile != "" && named:
 		return profileChoice{}, exit.Usage("pass only one of them; `skiff profile create NAME --overwrite` changes a profile",
 			"--profile cannot be combined with --controllers, --bootstrap-server, --config or --data")
-	case f.profile != "":
-		return readProfile(f.profile)
+	case s.profile != "":
+		return readProfile(s.profile)
 	case named:
 		return profileChoice{}, nil
 	case nodes != "":
@@ -117,14 +117,14 @@ func unusedProfile(name, reason string) profileChoice {
 
 // applyProfile takes the addresses and the client file from the profile, and returns notes. Only the flag
 // --command-config replaces the client file, because the variable may belong to another cluster.
-func (f *finder) applyProfile(cmd *cobra.Command, choice profileChoice) (notes []string) {
+func (s *Session) applyProfile(cmd *cobra.Command, choice profileChoice) (notes []string) {
 	if !cmd.Flags().Changed("command-config") {
-		if f.commandConfig != "" && f.commandConfig != choice.CommandConfig {
+		if s.commandConfig != "" && s.commandConfig != choice.CommandConfig {
 			notes = append(notes, "warning: profile "+choice.name+" ignores SKIFF_COMMAND_CONFIG; pass --command-config to use that file")
 		}
-		f.commandConfig = choice.CommandConfig
+		s.commandConfig = choice.CommandConfig
 	}
-	f.profile, f.controllers, f.bootstrap = choice.name, choice.Controllers, choice.BootstrapServers
+	s.profile, s.controllers, s.bootstrap = choice.name, choice.Controllers, choice.BootstrapServers
 	if !slices.Contains(readingVerbs, cmd.Name()) || changesByFlag(cmd) {
 		notes = append(notes, "using profile "+choice.name)
 	}

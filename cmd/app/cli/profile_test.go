@@ -76,11 +76,11 @@ func choose(t *testing.T, args string) string {
 	t.Helper()
 	var out strings.Builder
 	cmd := &cobra.Command{Use: "list", SilenceUsage: true}
-	f := addFinder(cmd)
+	s := newSession(cmd)
 	cmd.Flags().String("voters", "", "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		found, err := f.find()
-		fmt.Fprintln(&out, slices.Concat(found.controllers, found.brokers), filepath.Base(cmp.Or(f.commandConfig, "plaintext")))
+		found, err := s.find()
+		fmt.Fprintln(&out, slices.Concat(found.controllers, found.brokers), filepath.Base(cmp.Or(s.commandConfig, "plaintext")))
 		return err
 	}
 	cmd.SetArgs(append([]string{}, strings.Fields(args)...))

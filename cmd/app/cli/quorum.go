@@ -6,9 +6,9 @@ import (
 
 func quorumCommand() *cobra.Command {
 	cmd := parentCommand("quorum", "Initialise, inspect and manage the metadata quorum")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.quorumInit(), f.quorumStatus(), f.quorumTransfer(), f.quorumRecover(), f.quorumAwaiting(), f.quorumConfirm())
-	cmd.AddCommand(f.quorumSetAddress(), f.quorumRejoin())
-	cmd.AddCommand(f.quorumAdd(), f.quorumReplace(), f.quorumRemove(), f.quorumApply())
+	s := newSession(cmd)
+	cmd.AddCommand(quorumInit(s), quorumStatus(s), quorumTransfer(s), quorumRecover(s), quorumAwaiting(s), quorumConfirm(s))
+	cmd.AddCommand(quorumSetAddress(s), quorumRejoin(s))
+	cmd.AddCommand(quorumAdd(s), quorumReplace(s), quorumRemove(s), quorumApply(s))
 	return cmd
 }

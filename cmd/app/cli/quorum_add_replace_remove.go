@@ -21,8 +21,8 @@ Exits with 0 if the change is done, 78 if it was refused, and 1 otherwise.`
 	acceptNoMarginHelp = "allow a removal after which one more failure stops the quorum"
 )
 
-func (f *finder) quorumAdd() *cobra.Command {
-	return f.voterCommand(&quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD}, &cobra.Command{
+func quorumAdd(s *Session) *cobra.Command {
+	return voterCommand(s, &quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD}, &cobra.Command{
 		Use: "add ID@HOST:PORT", Short: "Add a running, empty node to the quorum",
 		Long: `Add a node to the quorum. Start it with an empty data directory first. It copies the metadata as a
 learner. It becomes a voter once it has caught up and every healthy voter can reach it.`,
@@ -30,8 +30,8 @@ learner. It becomes a voter once it has caught up and every healthy voter can re
 	})
 }
 
-func (f *finder) quorumReplace() *cobra.Command {
-	return f.voterCommand(&quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE}, &cobra.Command{
+func quorumReplace(s *Session) *cobra.Command {
+	return voterCommand(s, &quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE}, &cobra.Command{
 		Use: "replace ID[@HOST:PORT]", Short: "Replace a quorum node by a running, empty node with the same id",
 		Long: `Replace a quorum node, for example after its disk was lost. First start a node with the same node.id
 and an empty data directory. Pass its address if it differs from the old one.
@@ -42,9 +42,9 @@ replacement, repeat the command with the old node's address.`,
 	})
 }
 
-func (f *finder) quorumRemove() *cobra.Command {
+func quorumRemove(s *Session) *cobra.Command {
 	req := &quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE}
-	cmd := f.voterCommand(req, &cobra.Command{
+	cmd := voterCommand(s, req, &cobra.Command{
 		Use: "remove ID", Short: "Remove a node from the quorum",
 		Long: `Remove a node from the quorum. It may be running or not. Its data directory can never vote again.
 The removal is refused if the remaining voters would have no healthy majority.`,
@@ -55,7 +55,7 @@ The removal is refused if the remaining voters would have no healthy majority.`,
 }
 
 // voterCommand completes a command that sends req for the node in its argument.
-func (f *finder) voterCommand(req *quorumv1.ChangeQuorumRequest, cmd *cobra.Command) *cobra.Command {
+func voterCommand(s *Session, req *quorumv1.ChangeQuorumRequest, cmd *cobra.Command) *cobra.Command {
 	cmd.Args, cmd.Long = oneArg, cmd.Long+changeHelp
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show the steps and the resulting voters, and change nothing")
 	keepCertificate := false
@@ -66,7 +66,7 @@ func (f *finder) voterCommand(req *quorumv1.ChangeQuorumRequest, cmd *cobra.Comm
 		if !parseVoterArg(args[0], req) {
 			return exit.Usage("write skiff quorum "+cmd.Use, "invalid node %q", args[0])
 		}
-		return f.changeVoter(cmd, req, keepCertificate)
+		return changeVoter(s, cmd, req, keepCertificate)
 	}
 	return cmd
 }
@@ -86,15 +86,15 @@ func parseVoterArg(arg string, req *quorumv1.ChangeQuorumRequest) bool {
 	return req.GetChange() != quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE
 }
 
-func (f *finder) changeVoter(cmd *cobra.Command, req *quorumv1.ChangeQuorumRequest, keepCertificate bool) error {
-	ctx, cancel := f.withChangeTimeout(cmd)
+func changeVoter(s *Session, cmd *cobra.Command, req *quorumv1.ChangeQuorumRequest, keepCertificate bool) error {
+	ctx, cancel := withChangeTimeout(s, cmd)
 	defer cancel()
-	c, _, err := f.quorum(ctx)
+	c, _, err := s.quorum(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	change := &quorumChange{f: f, client: c, req: req}
+	change := &quorumChange{session: s, client: c, req: req}
 	if err := change.send(ctx); err != nil {
 		return err
 	}

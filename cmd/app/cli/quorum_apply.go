@@ -27,7 +27,7 @@ type applyAction struct {
 
 // applying holds the flags and the state of `skiff quorum apply`.
 type applying struct {
-	f                                          *finder
+	session                                    *Session
 	dryRun, acceptNoMargin, newCluster, noInit bool
 	clusterID                                  string
 	voters                                     []bootstrap.Voter
@@ -35,8 +35,8 @@ type applying struct {
 	actions                                    []applyAction
 }
 
-func (f *finder) quorumApply() *cobra.Command {
-	a := &applying{f: f, actions: []applyAction{}}
+func quorumApply(s *Session) *cobra.Command {
+	a := &applying{session: s, actions: []applyAction{}}
 	var voters string
 	cmd := &cobra.Command{
 		Use: "apply --voters ID@HOST:PORT,...", Short: "Make the listed nodes the voters, and initialise them if all are new", Args: noArgs,
@@ -69,12 +69,12 @@ repeat, and must be repeated if it was interrupted.`,
 }
 
 func (a *applying) run(cmd *cobra.Command) (err error) {
-	ctx, cancel := a.f.withChangeTimeout(cmd)
+	ctx, cancel := withChangeTimeout(a.session, cmd)
 	defer cancel()
-	if a.f.controllers, err = a.addresses(); err != nil {
+	if a.session.controllers, err = a.addresses(); err != nil {
 		return err
 	}
-	if a.client, _, err = a.f.quorum(ctx); err != nil {
+	if a.client, _, err = a.session.quorum(ctx); err != nil {
 		return err
 	}
 	defer a.client.Close()
@@ -95,8 +95,8 @@ func (a *applying) run(cmd *cobra.Command) (err error) {
 // addresses returns the addresses of --voters and of an explicitly named quorum. A local cluster in the default
 // directory does not count, because its voters would all be removed.
 func (a *applying) addresses() (list []string, err error) {
-	if len(a.f.controllers) > 0 || a.f.config != "" || a.f.dataFlag() || os.Getenv("SKIFF_CONTROLLERS") != "" {
-		found, err := a.f.find()
+	if len(a.session.controllers) > 0 || a.session.config != "" || a.session.dataFlag() || os.Getenv("SKIFF_CONTROLLERS") != "" {
+		found, err := a.session.find()
 		if err != nil {
 			return nil, err
 		}
@@ -113,18 +113,18 @@ func (a *applying) addresses() (list []string, err error) {
 // awaitNodes reports whether the quorum exists. It returns false only if every address has responded, because any node
 // may have the metadata.
 func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
-	progress := output.ProgressOf(a.f.stderr)
+	progress := output.ProgressOf(a.session.stderr)
 	defer progress.Clear()
 	for reported := ""; ; {
 		asking, cancel := context.WithTimeout(ctx, nodeTimeout)
-		running, silent, err := classifyNodes(inspect.FetchNodeStatuses(asking, a.client.QuorumStatus, a.f.controllers), a.clusterID)
+		running, silent, err := classifyNodes(inspect.FetchNodeStatuses(asking, a.client.QuorumStatus, a.session.controllers), a.clusterID)
 		cancel()
 		if err != nil || running || len(silent) == 0 {
 			return running, err
 		}
 		if waiting := strings.Join(silent, ", "); waiting != reported && (ctx.Err() == nil || reported == "") {
 			reported = waiting
-			total := int64(len(a.f.controllers))
+			total := int64(len(a.session.controllers))
 			progress.Update(output.Task{Name: "starting", Done: total - int64(len(silent)), Total: total, Unit: "nodes", Detail: "waiting for " + waiting})
 		}
 		if !awaitNextPoll(ctx) {
@@ -165,22 +165,22 @@ func (a *applying) initialise(ctx context.Context) error {
 	for _, v := range a.voters {
 		a.actions = append(a.actions, applyAction{"init", v.NodeID, v.Address})
 	}
-	result, err := a.f.initQuorum(ctx, a.voters, bootstrap.Options{
+	result, err := initQuorum(ctx, a.session, a.voters, bootstrap.Options{
 		ClusterID: a.clusterID, NewCluster: a.newCluster, WatchForBrokers: true, DryRun: a.dryRun,
-		Progress: func(line string) { fmt.Fprintln(a.f.stderr, line) },
+		Progress: func(line string) { fmt.Fprintln(a.session.stderr, line) },
 	})
 	for _, w := range result.Warnings {
-		fmt.Fprintln(a.f.stderr, "warning:", w)
+		fmt.Fprintln(a.session.stderr, "warning:", w)
 	}
 	if err == nil && !a.dryRun {
-		a.f.awaitController(ctx, a.voters)
+		awaitController(ctx, a.session, a.voters)
 	}
 	return err
 }
 
 // change starts all additions and replacements together, and then removes voters one by one.
 func (a *applying) change(ctx context.Context) error {
-	current, err := a.f.activeMembership(ctx, a.client)
+	current, err := activeMembership(ctx, a.session, a.client)
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (a *applying) change(ctx context.Context) error {
 		return err
 	}
 	for _, m := range unlistedMembers(current.GetMembers(), a.voters) {
-		removal := &quorumChange{f: a.f, client: a.client, req: &quorumv1.ChangeQuorumRequest{
+		removal := &quorumChange{session: a.session, client: a.client, req: &quorumv1.ChangeQuorumRequest{
 			Change: quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE, NodeId: m.GetNodeId(), Address: m.GetAddress(), AcceptNoMargin: a.acceptNoMargin, DryRun: true,
 		}}
 		if a.dryRun {
@@ -224,14 +224,14 @@ func (a *applying) checkListed(ctx context.Context, members []*quorumv1.Member) 
 		}
 		if !a.responds(ctx, v) {
 			if votesHere {
-				fmt.Fprintf(a.f.stderr, "warning: node %d does not respond at %s; it remains a voter\n", v.NodeID, v.Address)
+				fmt.Fprintf(a.session.stderr, "warning: node %d does not respond at %s; it remains a voter\n", v.NodeID, v.Address)
 				continue
 			}
 			if err := a.awaitStart(ctx, v); err != nil {
 				return nil, err
 			}
 		}
-		change := &quorumChange{f: a.f, client: a.client, req: req}
+		change := &quorumChange{session: a.session, client: a.client, req: req}
 		if err := change.send(ctx); err != nil {
 			return nil, err
 		}
@@ -251,7 +251,7 @@ func (a *applying) responds(ctx context.Context, v bootstrap.Voter) bool {
 }
 
 func (a *applying) awaitStart(ctx context.Context, v bootstrap.Voter) error {
-	progress := output.ProgressOf(a.f.stderr)
+	progress := output.ProgressOf(a.session.stderr)
 	defer progress.Clear()
 	progress.Update(output.Task{Name: "starting", Detail: fmt.Sprintf("waiting for node %d at %s", v.NodeID, v.Address)})
 	for awaitNextPoll(ctx) {
@@ -278,12 +278,12 @@ func (a *applying) execute(ctx context.Context, changes ...*quorumChange) error 
 	}
 	for i, c := range changes {
 		if len(changes) > 1 { // await clears this task too
-			output.ProgressOf(a.f.stderr).Update(output.Task{Name: "applying", Done: int64(i), Total: int64(len(changes)), Unit: "changes"})
+			output.ProgressOf(a.session.stderr).Update(output.Task{Name: "applying", Done: int64(i), Total: int64(len(changes)), Unit: "changes"})
 		}
 		if err := c.await(ctx); err != nil {
 			return err
 		}
-		fmt.Fprintln(a.f.stderr, c.summary())
+		fmt.Fprintln(a.session.stderr, c.summary())
 		c.adviseDenial(c.findOldCertificate(ctx)) // a deployment may bring the node back with the same certificate
 	}
 	return nil
@@ -303,15 +303,15 @@ func unlistedMembers(members []*quorumv1.Member, voters []bootstrap.Voter) []*qu
 func (a *applying) print(cmd *cobra.Command) error {
 	switch {
 	case len(a.actions) == 0:
-		fmt.Fprintln(a.f.stderr, "the voters match the list, nothing changed")
+		fmt.Fprintln(a.session.stderr, "the voters match the list, nothing changed")
 	case a.dryRun:
-		fmt.Fprintln(a.f.stderr, "dry run: nothing was changed")
+		fmt.Fprintln(a.session.stderr, "dry run: nothing was changed")
 	}
 	table := output.Rows{Head: []string{"action", "node", "address"}}
 	for _, action := range a.actions {
 		table.Add(action.Action, action.NodeID, action.Address)
 	}
-	return output.Print(cmd.OutOrStdout(), a.f.format, a.actions, table)
+	return output.Print(cmd.OutOrStdout(), a.session.format, a.actions, table)
 }
 
 func compareBool(a, b bool) int {

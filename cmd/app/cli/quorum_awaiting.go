@@ -209,7 +209,7 @@ func listAwaiting(ctx context.Context, c *client.Client) (awaitingStatus, *contr
 	return s, resp, err
 }
 
-func (f *finder) quorumAwaiting() *cobra.Command {
+func quorumAwaiting(s *Session) *cobra.Command {
 	wait := false
 	cmd := &cobra.Command{
 		Use: "awaiting", Short: "List the partitions that are waiting for brokers after a restore", Args: noArgs,
@@ -221,18 +221,18 @@ have reported their logs, and then elects the most complete one.
 The list also shows elections forced with "skiff elect --awaiting", and the offsets that they may
 have lost.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			c, _, err := f.quorum(ctx)
+			c, _, err := s.quorum(ctx)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			status, err := awaitReports(ctx, c, wait, output.ProgressOf(f.stderr))
+			status, err := awaitReports(ctx, c, wait, output.ProgressOf(s.stderr))
 			if err != nil {
 				return err
 			}
-			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
+			if err := output.Print(cmd.OutOrStdout(), s.format, status, status.table()); err != nil {
 				return err
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), status.summary())

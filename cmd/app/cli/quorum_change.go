@@ -33,26 +33,26 @@ const (
 )
 
 // withChangeTimeout is withTimeout for the commands that change voters.
-func (f *finder) withChangeTimeout(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+func withChangeTimeout(s *Session, cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	if cmd.Flags().Changed("timeout") {
-		return f.withTimeout(cmd)
+		return s.withTimeout(cmd)
 	}
-	f.stderr = cmd.ErrOrStderr()
+	s.stderr = cmd.ErrOrStderr()
 	return context.WithTimeout(cmd.Context(), changeTimeout)
 }
 
 // quorumChange is one membership request and its response.
 type quorumChange struct {
-	f      *finder
-	client *client.Client
-	req    *quorumv1.ChangeQuorumRequest
+	session *Session
+	client  *client.Client
+	req     *quorumv1.ChangeQuorumRequest
 	// resp is set by send. await replaces its forecast by the real result.
 	resp *quorumv1.ChangeQuorumResponse
 }
 
 // activeMembership returns the members according to the active controller.
-func (f *finder) activeMembership(ctx context.Context, c *client.Client) (*quorumv1.Membership, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+func activeMembership(ctx context.Context, s *Session, c *client.Client) (*quorumv1.Membership, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	status, err := c.ActiveStatus(ctx)
 	if err != nil {
@@ -64,10 +64,10 @@ func (f *finder) activeMembership(ctx context.Context, c *client.Client) (*quoru
 
 // send submits the request, and does not wait for the change.
 func (q *quorumChange) send(ctx context.Context) (err error) {
-	if _, err := q.f.activeMembership(ctx, q.client); err != nil {
+	if _, err := activeMembership(ctx, q.session, q.client); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, q.f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, q.session.timeout)
 	defer cancel()
 	q.req.Cause = requestContext("ChangeQuorum").GetCause()
 	if q.resp, err = q.client.ChangeQuorum(ctx, q.req); err == nil {
@@ -83,9 +83,9 @@ func (q *quorumChange) send(ctx context.Context) (err error) {
 
 // await waits until the change is done, and prints its progress.
 func (q *quorumChange) await(ctx context.Context) (err error) {
-	id, progress := q.req.GetNodeId(), output.ProgressOf(q.f.stderr)
+	id, progress := q.req.GetNodeId(), output.ProgressOf(q.session.stderr)
 	defer progress.Clear()
-	explain := sync.OnceFunc(func() { fmt.Fprintln(q.f.stderr, "the change is recorded; Ctrl-C ends only the wait") })
+	explain := sync.OnceFunc(func() { fmt.Fprintln(q.session.stderr, "the change is recorded; Ctrl-C ends only the wait") })
 	q.resp.After, err = q.client.AwaitQuorumChange(ctx, id, q.resp, func(waiting string) {
 		explain()
 		progress.Update(output.Task{Name: fmt.Sprint("node ", id), Detail: waiting})
@@ -160,18 +160,18 @@ func (q *quorumChange) print(w io.Writer) error {
 	for i, step := range value.Steps {
 		table.Add(fmt.Sprint("step ", i+1), step)
 	}
-	if err := output.Print(w, q.f.format, value, table); err != nil {
+	if err := output.Print(w, q.session.format, value, table); err != nil {
 		return err
 	}
 	q.warn()
 	q.warnIfNotRepaired()
-	fmt.Fprintln(q.f.stderr, q.summary())
+	fmt.Fprintln(q.session.stderr, q.summary())
 	return nil
 }
 
 func (q *quorumChange) warn() {
 	if warning := q.resp.GetWarning(); warning != "" {
-		fmt.Fprintln(q.f.stderr, "warning:", config.Printable(warning))
+		fmt.Fprintln(q.session.stderr, "warning:", config.Printable(warning))
 	}
 }
 
@@ -179,7 +179,7 @@ func (q *quorumChange) warn() {
 func (q *quorumChange) warnIfNotRepaired() {
 	id, now := q.req.GetNodeId(), inspect.VoterSetOf(q.resp.GetNow())
 	if !q.needed() && slices.Contains(now.Voters, id) && !slices.Contains(now.Healthy, id) {
-		fmt.Fprintf(q.f.stderr, "warning: node %d is not healthy, and this command has not repaired it: a replacement needs an empty directory; run `skiff doctor`\n", id)
+		fmt.Fprintf(q.session.stderr, "warning: node %d is not healthy, and this command has not repaired it: a replacement needs an empty directory; run `skiff doctor`\n", id)
 	}
 }
 

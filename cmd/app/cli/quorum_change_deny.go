@@ -35,10 +35,10 @@ type oldCertificate struct {
 // findOldCertificate derives the old node's name from the certificate of the active controller. It returns nil for an
 // addition, and for a quorum without TLS.
 func (q *quorumChange) findOldCertificate(ctx context.Context) *oldCertificate {
-	if store, err := q.f.quorumTLS(); err != nil || store == nil || q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD {
+	if store, err := q.session.quorumTLS(); err != nil || store == nil || q.req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, q.f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, q.session.timeout)
 	defer cancel()
 	nodes := controllerNames(ctx, q.client)
 	old := &oldCertificate{
@@ -54,7 +54,7 @@ func (q *quorumChange) findOldCertificate(ctx context.Context) *oldCertificate {
 // adviseDenial prints the command that denies the old certificate.
 func (q *quorumChange) adviseDenial(old *oldCertificate) {
 	if old != nil {
-		printDenyCommand(q.f.stderr, q.req.GetNodeId(), old.command)
+		printDenyCommand(q.session.stderr, q.req.GetNodeId(), old.command)
 	}
 }
 
@@ -64,12 +64,12 @@ func printDenyCommand(w io.Writer, id int32, command string) {
 
 // adviseDenials prints the commands that deny the nodes that a restore or a recovery has left behind. It denies nothing,
 // because such nodes often return with an empty disk.
-func (f *finder) adviseDenials(ctx context.Context, w io.Writer, former []int32, voters []bootstrap.Voter) {
-	if store, err := f.quorumTLS(); err != nil || store == nil || len(former) == 0 {
+func adviseDenials(ctx context.Context, s *Session, w io.Writer, former []int32, voters []bootstrap.Voter) {
+	if store, err := s.quorumTLS(); err != nil || store == nil || len(former) == 0 {
 		return
 	}
 	cluster := ""
-	if c, err := f.dialQuorum([]string{voters[0].Address}); err == nil {
+	if c, err := s.dialQuorum([]string{voters[0].Address}); err == nil {
 		defer c.Close()
 		status, _ := c.QuorumStatus(ctx, voters[0].Address) // without it, the command names a file
 		cluster = clusterOf(inspect.NodeNames(status))
@@ -88,22 +88,22 @@ func (q *quorumChange) denyOldCertificate(ctx context.Context) {
 		q.adviseDenial(old)
 		return
 	case q.req.GetDryRun():
-		fmt.Fprintf(q.f.stderr, "the change would deny the old certificates of %s; --keep-certificate prevents that\n", config.Printable(old.name))
+		fmt.Fprintf(q.session.stderr, "the change would deny the old certificates of %s; --keep-certificate prevents that\n", config.Printable(old.name))
 		return
 	}
 	q.awaitExit(ctx)
-	ctx, cancel := context.WithTimeout(ctx, q.f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, q.session.timeout)
 	defer cancel()
 	denial, summary, err := q.denialOf(ctx, old.name)
 	if err == nil {
 		_, err = q.client.DenyCertificate(ctx, &controllerv1.DenyCertificateRequest{Context: requestContext("DenyCertificate"), Denial: denial})
 	}
 	if err != nil {
-		fmt.Fprintf(q.f.stderr, "warning: cannot deny %s: %s\n", config.Printable(old.name), config.Printable(client.Reason(err)))
+		fmt.Fprintf(q.session.stderr, "warning: cannot deny %s: %s\n", config.Printable(old.name), config.Printable(client.Reason(err)))
 		q.adviseDenial(old)
 		return
 	}
-	fmt.Fprintln(q.f.stderr, config.Printable(summary))
+	fmt.Fprintln(q.session.stderr, config.Printable(summary))
 }
 
 // denialOf returns the denial of the old node's name, and a line for the operator. A successor keeps its certificate.

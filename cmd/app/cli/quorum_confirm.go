@@ -26,7 +26,7 @@ type confirmResult struct {
 	Irreversible []string `json:"irreversible"`
 }
 
-func (f *finder) quorumConfirm() *cobra.Command {
+func quorumConfirm(s *Session) *cobra.Command {
 	var dryRun, yes bool
 	cmd := &cobra.Command{
 		Use: "confirm", Short: "Confirm a restore and allow metadata changes again", Args: noArgs,
@@ -38,17 +38,17 @@ Partitions that are waiting for brokers continue to wait.
 
 The command first names the topics in which retention or compaction will delete records. If the
 snapshot has a shorter retention than you want, raise it with "skiff config set" before you confirm.`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return f.confirmRestore(cmd, dryRun, yes) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return confirmRestore(s, cmd, dryRun, yes) },
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the effect without confirming")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
 	return cmd
 }
 
-func (f *finder) confirmRestore(cmd *cobra.Command, dryRun, yes bool) error {
-	ctx, cancel := f.withTimeout(cmd)
+func confirmRestore(s *Session, cmd *cobra.Command, dryRun, yes bool) error {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum(ctx)
+	c, _, err := s.quorum(ctx)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (f *finder) confirmRestore(cmd *cobra.Command, dryRun, yes bool) error {
 			return advice.QuorumError("list strays", err)
 		}
 		strays = strayRecords(held)
-		deletions = append(append(deletions, f.deletions(ctx, nil)...), lateRecords(status)...)
+		deletions = append(append(deletions, listDeletions(ctx, s, nil)...), lateRecords(status)...)
 	}
 	printWarnings(cmd.ErrOrStderr(), deletions)
 	if len(deletions) > 0 && dryRun {
@@ -75,7 +75,7 @@ func (f *finder) confirmRestore(cmd *cobra.Command, dryRun, yes bool) error {
 		if err := confirm(cmd, "confirm the restore, and delete these records?"); err != nil {
 			return err
 		}
-		ctx, cancel = f.withTimeout(cmd) // the prompt may have used up the time
+		ctx, cancel = s.withTimeout(cmd) // the prompt may have used up the time
 		defer cancel()
 	}
 	resp, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: listed.GetLineage(), ValidateOnly: dryRun})
@@ -99,7 +99,7 @@ func (f *finder) confirmRestore(cmd *cobra.Command, dryRun, yes bool) error {
 	case dryRun:
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run the restore is confirmed, which cannot be undone")
 	}
-	return output.Print(cmd.OutOrStdout(), f.format, value, table)
+	return output.Print(cmd.OutOrStdout(), s.format, value, table)
 }
 
 // strayRecords names the topics and partitions that only the brokers have. The confirmation starts their retention time.

@@ -25,7 +25,7 @@ type initResult struct {
 	Changed   bool   `json:"changed"`
 }
 
-func (f *finder) quorumInit() *cobra.Command {
+func quorumInit(s *Session) *cobra.Command {
 	var voters string
 	opts := bootstrap.Options{WatchForBrokers: true}
 	cmd := &cobra.Command{
@@ -45,10 +45,10 @@ for 3 seconds.`,
 			if err != nil {
 				return err
 			}
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
 			opts.Progress = func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) }
-			result, err := f.initQuorum(ctx, list, opts)
+			result, err := initQuorum(ctx, s, list, opts)
 			if err != nil {
 				return err
 			}
@@ -58,11 +58,11 @@ for 3 seconds.`,
 			if result.AlreadyInitialised {
 				fmt.Fprintln(cmd.ErrOrStderr(), "already initialised, nothing changed")
 			}
-			f.awaitController(ctx, list)
+			awaitController(ctx, s, list)
 			value := initResult{ClusterID: result.ClusterID, PlanID: result.PlanID.String(), Lineage: result.Lineage.String(), Changed: !result.AlreadyInitialised}
 			table := output.Rows{Head: []string{"cluster id", "changed"}}
 			table.Add(value.ClusterID, value.Changed)
-			return output.Print(cmd.OutOrStdout(), f.format, value, table)
+			return output.Print(cmd.OutOrStdout(), s.format, value, table)
 		},
 	}
 	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
@@ -74,18 +74,18 @@ for 3 seconds.`,
 
 // awaitController waits until a new quorum has an active controller and all its nodes are ready, so that the next command
 // finds a healthy quorum. The init itself is done, so a timeout is only a warning.
-func (f *finder) awaitController(ctx context.Context, voters []bootstrap.Voter) {
+func awaitController(ctx context.Context, s *Session, voters []bootstrap.Voter) {
 	var addresses []string
 	for _, v := range voters {
 		addresses = append(addresses, v.Address)
 	}
-	c, err := f.dialQuorum(addresses)
+	c, err := s.dialQuorum(addresses)
 	if err == nil {
 		defer c.Close()
 		err = awaitServing(ctx, c, addresses)
 	}
 	if err != nil {
-		fmt.Fprintf(f.stderr, "warning: the quorum is initialised, but not ready yet (%s); run `skiff doctor`\n", client.Reason(err))
+		fmt.Fprintf(s.stderr, "warning: the quorum is initialised, but not ready yet (%s); run `skiff doctor`\n", client.Reason(err))
 	}
 }
 
@@ -138,14 +138,14 @@ func parseVoters(text string) ([]bootstrap.Voter, error) {
 }
 
 // initQuorum initialises a quorum and converts errors to exit errors.
-func (f *finder) initQuorum(ctx context.Context, voters []bootstrap.Voter, opts bootstrap.Options) (result bootstrap.Result, err error) {
+func initQuorum(ctx context.Context, s *Session, voters []bootstrap.Voter, opts bootstrap.Options) (result bootstrap.Result, err error) {
 	if _, err := fsm.ParseUUID(opts.ClusterID); err != nil && opts.ClusterID != "" {
 		return result, exit.Usage("pass 22 characters of base64, as `kafka-storage.sh random-uuid` prints them, or leave the flag out", "invalid --cluster-id %q: %v", opts.ClusterID, err)
 	}
-	if opts.TLS, err = f.quorumTLS(); err != nil {
+	if opts.TLS, err = s.quorumTLS(); err != nil {
 		return result, err
 	}
-	opts.Dial = f.dial
+	opts.Dial = s.dial
 	result, err = bootstrap.Init(ctx, voters, opts)
 	if err == nil {
 		return result, nil

@@ -24,7 +24,7 @@ const recoverTimeout = 5 * time.Minute
 
 // recovering holds the flags and output streams of `skiff quorum recover`.
 type recovering struct {
-	f                        *finder
+	session                  *Session
 	voters, clusterID        string
 	lost                     []int32
 	witnesses                []string
@@ -48,8 +48,8 @@ The report puts every metadata offset into one class:
 The command refuses (exit code 78) while the old quorum has a leader or can elect one. It is safe to
 interrupt and repeat. Its default --timeout is 5m. See "Lose the majority" in docs/operate/recovery.md.`
 
-func (f *finder) quorumRecover() *cobra.Command {
-	r := &recovering{f: f}
+func quorumRecover(s *Session) *cobra.Command {
+	r := &recovering{session: s}
 	cmd := &cobra.Command{
 		Use:   "recover --voters ID@HOST:PORT,...",
 		Short: "Recover a quorum that has lost most or all of its disks",
@@ -60,9 +60,9 @@ func (f *finder) quorumRecover() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			r.stdout, r.stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			if !cmd.Flags().Changed("timeout") {
-				f.timeout = recoverTimeout
+				s.timeout = recoverTimeout
 			}
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
 			return r.run(ctx)
 		},
@@ -87,7 +87,7 @@ func (r *recovering) run(ctx context.Context) error {
 	}
 	progress := output.ProgressOf(r.stderr)
 	defer progress.Clear()
-	options, err := r.f.bootstrapOptions(r.clusterID, progress)
+	options, err := bootstrapOptions(r.session, r.clusterID, progress)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (r *recovering) run(ctx context.Context) error {
 		return r.cancel(ctx, voters, options)
 	}
 	progress.Update(output.Task{Name: "recovering"})
-	request := bootstrap.Recovery{Lost: r.lost, Controllers: r.f.knownControllers(), AskBroker: r.f.askBroker, DryRun: r.dryRun}
+	request := bootstrap.Recovery{Lost: r.lost, Controllers: r.session.knownControllers(), AskBroker: brokerAsker(r.session), DryRun: r.dryRun}
 	for _, dir := range r.witnesses {
 		if !isDirectory(dir) { // a snapshot may contain entries that were never committed
 			return exit.Failed(omitWitnessFix, "witness %s is not a directory", dir)
@@ -114,7 +114,7 @@ func (r *recovering) run(ctx context.Context) error {
 		return recoverError(err)
 	}
 	if !r.dryRun {
-		r.f.adviseDenials(ctx, r.stderr, done.Report.FormerNodes, voters)
+		adviseDenials(ctx, r.session, r.stderr, done.Report.FormerNodes, voters)
 	}
 	progress.Clear()
 	return r.finish(ctx, done)
@@ -148,7 +148,7 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	if !r.dryRun {
 		value.Confirmed, err = r.activate(ctx, done)
 	}
-	if err := cmp.Or(output.Print(r.stdout, r.f.format, value, output.Rows{Lines: value.Report.Rows()}), err); err != nil {
+	if err := cmp.Or(output.Print(r.stdout, r.session.format, value, output.Rows{Lines: value.Report.Rows()}), err); err != nil {
 		return err
 	}
 	lost := done.Report.Lost
@@ -177,7 +177,7 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 
 // activate waits for an active controller and handles --confirm. It reports whether the new lineage is confirmed.
 func (r *recovering) activate(ctx context.Context, done bootstrap.Recovered) (confirmed bool, err error) {
-	c, err := r.f.dialQuorum(addressesOfVoters(r.voters))
+	c, err := r.session.dialQuorum(addressesOfVoters(r.voters))
 	if err != nil {
 		return false, err
 	}
@@ -219,5 +219,5 @@ func (r *recovering) cancel(ctx context.Context, voters []bootstrap.Voter, optio
 	}
 	table := output.Rows{Head: []string{"prepared nodes", "changed"}}
 	table.Add(ids(nodes), value.Changed)
-	return output.Print(r.stdout, r.f.format, value, table)
+	return output.Print(r.stdout, r.session.format, value, table)
 }

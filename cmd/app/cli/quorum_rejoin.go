@@ -30,13 +30,13 @@ type rejoinResult struct {
 
 // rejoining holds the flags of `skiff quorum rejoin`.
 type rejoining struct {
-	f             *finder
+	session       *Session
 	dir           string
 	dryRun, force bool
 }
 
-func (f *finder) quorumRejoin() *cobra.Command {
-	r := &rejoining{f: f}
+func quorumRejoin(s *Session) *cobra.Command {
+	r := &rejoining{session: s}
 	cmd := &cobra.Command{
 		Use:   "rejoin --data-dir DIR",
 		Short: "Set a stopped node's data aside, so that it copies the metadata from the others",
@@ -89,23 +89,23 @@ func (r *rejoining) run(cmd *cobra.Command) error {
 		fmt.Fprintln(cmd.ErrOrStderr(), "start the node; `skiff quorum status` shows when it votes again")
 	}
 	table := output.Fields("aside", value.Aside, "files", strings.Join(value.Files, " "), "changed", value.Changed)
-	return output.Print(cmd.OutOrStdout(), r.f.format, value, table)
+	return output.Print(cmd.OutOrStdout(), r.session.format, value, table)
 }
 
 // checkQuorum fails unless the other nodes have an active controller and a majority. Otherwise the node could not join,
 // and its directory may be the best copy of the metadata.
 func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) error {
-	if known := r.f.knownControllers(); len(known) > 0 {
+	if known := r.session.knownControllers(); len(known) > 0 {
 		plan.Addresses = known
 	} else {
-		r.f.controllers = plan.Addresses
+		r.session.controllers = plan.Addresses
 	}
 	if r.force {
 		return nil
 	}
-	ctx, cancel := r.f.withTimeout(cmd)
+	ctx, cancel := r.session.withTimeout(cmd)
 	defer cancel()
-	c, controllers, err := r.f.quorum(ctx)
+	c, controllers, err := r.session.quorum(ctx)
 	if err != nil {
 		return err
 	}

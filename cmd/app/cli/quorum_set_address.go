@@ -23,7 +23,7 @@ type announcedTo struct {
 	Error    string `json:"error,omitempty"`
 }
 
-func (f *finder) quorumSetAddress() *cobra.Command {
+func quorumSetAddress(s *Session) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "set-address ID@HOST:PORT",
@@ -40,17 +40,17 @@ nodes have moved and their configuration still has the old addresses. It is safe
 			if err != nil || len(moved) != 1 {
 				return exit.Usage("write 103@host:9093", "%q is not ID@HOST:PORT", args[0])
 			}
-			return f.setAddress(cmd, moved[0], dryRun)
+			return setAddress(s, cmd, moved[0], dryRun)
 		},
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check that the nodes can reach the address, and change nothing")
 	return cmd
 }
 
-func (f *finder) setAddress(cmd *cobra.Command, moved bootstrap.Voter, dryRun bool) error {
-	ctx, cancel := f.withTimeout(cmd)
+func setAddress(s *Session, cmd *cobra.Command, moved bootstrap.Voter, dryRun bool) error {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	c, controllers, err := f.quorum(ctx)
+	c, controllers, err := s.quorum(ctx)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (f *finder) setAddress(cmd *cobra.Command, moved bootstrap.Voter, dryRun bo
 		}
 	}
 	request := &quorumv1.AnnounceRequest{NodeId: moved.NodeID, DirectoryId: found.GetDirectoryId(), Address: moved.Address, DryRun: dryRun}
-	return f.printAnnounced(cmd, request, announce(ctx, c, targets, request))
+	return printAnnounced(s, cmd, request, announce(ctx, c, targets, request))
 }
 
 // announce sends the request to every other initialised node that responds. It returns the results by node id.
@@ -104,7 +104,7 @@ func announce(ctx context.Context, c *client.Client, targets []string, request *
 	return results
 }
 
-func (f *finder) printAnnounced(cmd *cobra.Command, request *quorumv1.AnnounceRequest, results []*announcedTo) error {
+func printAnnounced(s *Session, cmd *cobra.Command, request *quorumv1.AnnounceRequest, results []*announcedTo) error {
 	if len(results) == 0 {
 		return exit.Failed("pass the current addresses of the other nodes with --controllers", "no quorum node other than %d responds", request.GetNodeId())
 	}
@@ -112,7 +112,7 @@ func (f *finder) printAnnounced(cmd *cobra.Command, request *quorumv1.AnnounceRe
 	for _, r := range results {
 		table.Add(r.NodeID, r.Previous, r.Changed, r.Error)
 	}
-	if err := output.Print(cmd.OutOrStdout(), f.format, results, table); err != nil {
+	if err := output.Print(cmd.OutOrStdout(), s.format, results, table); err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(results, func(r *announcedTo) bool { return r.Error != "" }); i >= 0 {

@@ -10,14 +10,14 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
-func (f *finder) quorumStatus() *cobra.Command {
+func quorumStatus(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the health of each quorum node", Args: noArgs,
 		Long: "Show the health of each quorum node. If the quorum is unhealthy, print the cause and the next step.\n\nExits with 0 if the quorum is healthy, 10 if it is unhealthy, and 1 if no node responds.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			c, err := f.openWithQuorum(ctx)
+			c, err := s.openWithQuorum(ctx)
 			if err != nil {
 				return err
 			}
@@ -26,10 +26,10 @@ func (f *finder) quorumStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := output.Print(cmd.OutOrStdout(), f.format, status, quorumTable(status)); err != nil {
+			if err := output.Print(cmd.OutOrStdout(), s.format, status, quorumTable(status)); err != nil {
 				return err
 			}
-			if status.Tolerance != nil && f.format.IsTable() {
+			if status.Tolerance != nil && s.format.IsTable() {
 				fmt.Fprintln(cmd.ErrOrStderr(), status.Tolerance)
 			}
 			if status.Unconfirmed() {

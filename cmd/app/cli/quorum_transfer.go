@@ -37,20 +37,20 @@ func awaitActive(ctx context.Context, c *client.Client, controllers []string) in
 	}
 }
 
-func (f *finder) quorumTransfer() *cobra.Command {
+func quorumTransfer(s *Session) *cobra.Command {
 	to, dryRun := int32(-1), false
 	cmd := &cobra.Command{
 		Use: "transfer", Short: "Make another quorum node the active controller", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			value, err := f.transferLeadership(ctx, to, dryRun)
+			value, err := transferLeadership(ctx, s, to, dryRun)
 			if err != nil {
 				return err
 			}
 			table := output.Rows{Head: []string{"from", "to"}}
 			table.Add(value.From, value.To)
-			return output.Print(cmd.OutOrStdout(), f.format, value, table)
+			return output.Print(cmd.OutOrStdout(), s.format, value, table)
 		},
 	}
 	cmd.Flags().Int32Var(&to, "to", -1, "`ID` of the new leader; -1 picks a voter that has caught up")
@@ -60,8 +60,8 @@ func (f *finder) quorumTransfer() *cobra.Command {
 
 const transferFix = "`skiff quorum status` shows which nodes are up and caught up"
 
-func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) (transferResult, error) {
-	c, controllers, err := f.quorum(ctx)
+func transferLeadership(ctx context.Context, s *Session, to int32, dryRun bool) (transferResult, error) {
+	c, controllers, err := s.quorum(ctx)
 	if err != nil {
 		return transferResult{}, err
 	}
@@ -74,10 +74,10 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 	value := transferResult{From: status.Nodes[at].ID, To: to}
 	switch {
 	case value.From == to:
-		fmt.Fprintf(f.stderr, "node %d is already the leader, nothing changed\n", to)
+		fmt.Fprintf(s.stderr, "node %d is already the leader, nothing changed\n", to)
 		return value, nil
 	case dryRun:
-		fmt.Fprintln(f.stderr, "dry run: nothing was changed")
+		fmt.Fprintln(s.stderr, "dry run: nothing was changed")
 		resp, err := c.CheckTransfer(ctx, status.Nodes[at].Address, to)
 		if err != nil {
 			return value, exit.Failed(transferFix, "transfer: %s", client.Reason(err))

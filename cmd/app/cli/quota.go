@@ -17,8 +17,8 @@ const quotaClients = "user NAME|client-id NAME|ip ADDRESS"
 
 func quotaCommand() *cobra.Command {
 	cmd := parentCommand("quota", "List, set and remove client quotas")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.asOfFlag(f.quotaList()), f.quotaChange("set", "KEY=VALUE..."), f.quotaChange("unset", "KEY..."))
+	s := newSession(cmd)
+	cmd.AddCommand(s.asOfFlag(quotaList(s)), quotaChange(s, "set", "KEY=VALUE..."), quotaChange(s, "unset", "KEY..."))
 	return cmd
 }
 

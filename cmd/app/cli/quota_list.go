@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-func (f *finder) quotaList() *cobra.Command {
+func quotaList(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [" + quotaClients + "]", Short: "List client quotas",
 		Example: "  skiff quota list\n  skiff quota list user alice\n  skiff quota list default-client-id --as-of 1h",
@@ -27,7 +27,7 @@ func (f *finder) quotaList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			img, err := f.image(cmd)
+			img, err := s.image(cmd)
 			if err != nil {
 				return err
 			}
@@ -40,7 +40,7 @@ func (f *finder) quotaList() *cobra.Command {
 				list = append(list, inspect.QuotaOf(q))
 				table.Add(q.Key, strconv.FormatFloat(q.Value, 'f', -1, 64), q.Entity)
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			return output.Print(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // quotaChange returns the set or the unset command.
-func (f *finder) quotaChange(verb, what string) *cobra.Command {
+func quotaChange(s *Session, verb, what string) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
 		Use: verb + " " + quotaClients + " " + what, Short: map[string]string{"set": "Set client quotas", "unset": "Remove client quotas"}[verb],
@@ -43,13 +43,13 @@ Rates are per second. controller_mutation_rate applies to the whole cluster, the
 			return err
 		}
 		if verb == "unset" {
-			if err := f.noteUnset(cmd, target); err != nil {
+			if err := noteUnset(s, cmd, target); err != nil {
 				return err
 			}
 		} else if i := slices.Index(args[:len(args)-1], "user"); i >= 0 {
 			warnOfUserPrefix(cmd.ErrOrStderr(), args[i+1])
 		}
-		return f.mutate(cmd, dryRun, alterQuotas(target.entity, changes))
+		return s.mutate(cmd, dryRun, alterQuotas(target.entity, changes))
 	}
 	return dryRunFlag(cmd, &dryRun)
 }
@@ -82,8 +82,8 @@ func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.Quot
 }
 
 // noteUnset warns about quotas that are not set, because the user may have mistyped a name.
-func (f *finder) noteUnset(cmd *cobra.Command, target quotaTarget) error {
-	img, err := f.image(cmd)
+func noteUnset(s *Session, cmd *cobra.Command, target quotaTarget) error {
+	img, err := s.image(cmd)
 	if err != nil {
 		return err
 	}

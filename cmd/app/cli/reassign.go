@@ -6,7 +6,7 @@ import (
 
 func reassignCommand() *cobra.Command {
 	cmd := parentCommand("reassign", "Move replicas between brokers")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.reassignPlan(), f.reassignApply(), f.reassignList(), f.reassignCancel())
+	s := newSession(cmd)
+	cmd.AddCommand(reassignPlan(s), reassignApply(s), reassignList(s), reassignCancel(s))
 	return cmd
 }

@@ -18,7 +18,7 @@ import (
 // planBytesMax limits the size of a reassignment plan file (I20).
 const planBytesMax = 64 << 20
 
-func (f *finder) reassignApply() *cobra.Command {
+func reassignApply(s *Session) *cobra.Command {
 	dryRun, wait := false, false
 	cmd := &cobra.Command{
 		Use: "apply FILE|-", Short: "Start the moves of a reassignment plan", Args: oneArg,
@@ -37,10 +37,10 @@ func (f *finder) reassignApply() *cobra.Command {
 				targets[inspect.PartitionID{Topic: m.Topic, Partition: m.Partition}] = m.To
 				moves = append(moves, &controllerv1.Reassignment{Topic: m.Topic, PartitionId: m.Partition, Replicas: &metadatav1.BrokerIDs{Ids: m.To}})
 			}
-			if err := f.mutate(cmd, dryRun, alterReassignments("reassign", moves)); err != nil || !wait || len(moves) == 0 {
+			if err := s.mutate(cmd, dryRun, alterReassignments("reassign", moves)); err != nil || !wait || len(moves) == 0 {
 				return err
 			}
-			return f.awaitMoves(cmd, targets)
+			return awaitMoves(s, cmd, targets)
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, waitForMovesHelp)

@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) reassignCancel() *cobra.Command {
+func reassignCancel(s *Session) *cobra.Command {
 	dryRun, all := false, false
 	cmd := &cobra.Command{
 		Use: "cancel TOPIC-PARTITION...", Short: "Cancel running reassignments", Args: partitionNames,
@@ -37,7 +37,7 @@ balance.mode=suggest.`,
 				}
 				moves = append(moves, &controllerv1.Reassignment{Topic: topic, PartitionId: partition})
 			}
-			img, err := f.publicImage(cmd)
+			img, err := s.publicImage(cmd)
 			if all {
 				if err != nil {
 					return err
@@ -49,7 +49,7 @@ balance.mode=suggest.`,
 					fmt.Fprintf(cmd.ErrOrStderr(), "warning: broker %[1]d is being removed, so its moves start again; to stop them, run `skiff broker remove --cancel %[1]d` first\n", mark.Broker)
 				}
 			}
-			return f.mutate(cmd, dryRun, f.cancelReassignments(cmd, moves))
+			return s.mutate(cmd, dryRun, cancelReassignments(s, cmd, moves))
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "cancel all running reassignments")
@@ -58,7 +58,7 @@ balance.mode=suggest.`,
 
 // cancelReassignments returns the mutation. For a partition that cannot be cancelled safely, the next step is the
 // reassignment to its original replicas.
-func (f *finder) cancelReassignments(cmd *cobra.Command, moves []*controllerv1.Reassignment) mutation {
+func cancelReassignments(s *Session, cmd *cobra.Command, moves []*controllerv1.Reassignment) mutation {
 	plain := alterReassignments("cancel", moves)
 	return mutation{verb: plain.verb, send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		out, err := plain.send(ctx, c, dryRun)
@@ -68,7 +68,7 @@ func (f *finder) cancelReassignments(cmd *cobra.Command, moves []*controllerv1.R
 		if err != nil || !slices.ContainsFunc(out.items, isUnsafe) {
 			return out, err
 		}
-		img, err := f.image(cmd)
+		img, err := s.image(cmd)
 		if err != nil {
 			out.notes = append(out.notes, fmt.Sprintf("cannot look up the original replicas: %v", err))
 		}

@@ -12,28 +12,28 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-func (f *finder) reassignList() *cobra.Command {
+func reassignList(s *Session) *cobra.Command {
 	wait := false
 	cmd := &cobra.Command{
 		Use: "list", Short: "List running reassignments, how much they have copied and what they are waiting for", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if wait && f.asOf != "" {
+			if wait && s.asOf != "" {
 				return exit.Usage("pass only one of them", "--wait and --as-of cannot be combined")
 			}
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			moves, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Move], error) { return c.Moves(ctx, f.asOf) })
+			moves, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.Move], error) { return c.Moves(ctx, s.asOf) })
 			if err != nil {
 				return err
 			}
-			if err := output.Print(cmd.OutOrStdout(), f.format, moves, movesTable(moves)); err != nil || !wait || len(moves) == 0 {
+			if err := output.Print(cmd.OutOrStdout(), s.format, moves, movesTable(moves)); err != nil || !wait || len(moves) == 0 {
 				return err
 			}
-			return f.awaitMoves(cmd, targetsOf(moves))
+			return awaitMoves(s, cmd, targetsOf(moves))
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, waitForMovesHelp)
-	return f.asOfFlag(cmd)
+	return s.asOfFlag(cmd)
 }
 
 func movesTable(moves []inspect.Move) output.Rows {

@@ -29,7 +29,7 @@ type plannedMove struct {
 	Reason string              `json:"reason"`
 }
 
-func (f *finder) reassignPlan() *cobra.Command {
+func reassignPlan(s *Session) *cobra.Command {
 	var o controller.PlanOptions
 	cmd := &cobra.Command{
 		Use: "plan", Short: "Plan moves that balance replicas, bytes and leaders across brokers and racks", Args: noArgs,
@@ -41,14 +41,14 @@ The moves go to standard output. Each broker's usage before and after goes to st
 This command changes nothing. Save the plan with -o json, and pass it to "skiff reassign apply".`,
 		Example: "  skiff reassign plan\n  skiff reassign plan --topic orders --replication-factor 3\n  skiff reassign plan --exclude-broker 3 -o json > plan.json && skiff reassign apply plan.json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			img, err := f.publicImage(cmd)
+			img, err := s.publicImage(cmd)
 			if err != nil {
 				return err
 			}
 			if err := checkPlanned(img, o); err != nil {
 				return err
 			}
-			usage, err := f.plannedUsage(cmd, img)
+			usage, err := plannedUsage(s, cmd, img)
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 			if err := checkProblems(cmd.ErrOrStderr(), proposal.Problems); err != nil {
 				return err
 			}
-			return f.printProposal(cmd, proposal)
+			return printProposal(s, cmd, proposal)
 		},
 	}
 	cmd.Flags().StringSliceVar(&o.Topics, "topic", nil, "plan only the topic with this `NAME` (repeatable; default: all topics)")
@@ -69,11 +69,11 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 }
 
 // plannedUsage returns the sizes and the free space. The controller keeps none for an earlier moment.
-func (f *finder) plannedUsage(cmd *cobra.Command, img *fsm.Image) (controller.Usage, error) {
-	if f.asOf != "" {
+func plannedUsage(s *Session, cmd *cobra.Command, img *fsm.Image) (controller.Usage, error) {
+	if s.asOf != "" {
 		return controller.Usage{}, nil
 	}
-	return readCluster(f, func(c *inspect.Cluster) (inspect.Result[controller.Usage], error) {
+	return readCluster(s, func(c *inspect.Cluster) (inspect.Result[controller.Usage], error) {
 		reports, err := c.Usage(cmd.Context())
 		return inspect.Result[controller.Usage]{Value: reports.Usage(img)}, err
 	})
@@ -94,7 +94,7 @@ func checkProblems(w io.Writer, problems []controller.Problem) error {
 	return nil
 }
 
-func (f *finder) printProposal(cmd *cobra.Command, proposal *controller.Proposal) error {
+func printProposal(s *Session, cmd *cobra.Command, proposal *controller.Proposal) error {
 	plan, copied := []plannedMove{}, 0
 	moves := output.Rows{Head: []string{"topic", "partition", "from", "to", "copied", "bytes", "reason"}, Spill: []string{"reason"}}
 	for _, m := range proposal.Moves {
@@ -104,7 +104,7 @@ func (f *finder) printProposal(cmd *cobra.Command, proposal *controller.Proposal
 		copied += len(m.Added())
 		moves.Add(m.Topic, m.Partition, ids(m.From), ids(m.To), ids(m.Added()), human.Bytes(m.Bytes), m.Reason)
 	}
-	if err := output.Print(cmd.OutOrStdout(), f.format, plan, moves); err != nil {
+	if err := output.Print(cmd.OutOrStdout(), s.format, plan, moves); err != nil {
 		return err
 	}
 	w := cmd.ErrOrStderr()

@@ -44,15 +44,15 @@ type movesWait struct {
 }
 
 // awaitMoves waits until none of the partitions is moving. It retries failed reads, because moves outlive a failover.
-func (f *finder) awaitMoves(cmd *cobra.Command, targets moveTargets) error {
+func awaitMoves(s *Session, cmd *cobra.Command, targets moveTargets) error {
 	limit := maxTimeout
 	if cmd.Flags().Changed("timeout") {
-		limit = f.timeout
+		limit = s.timeout
 	}
-	f.timeout = min(f.timeout, movesRead)
+	s.timeout = min(s.timeout, movesRead)
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
-	c, err := f.openWithQuorum(ctx)
+	c, err := s.openWithQuorum(ctx)
 	if err != nil {
 		return err
 	}

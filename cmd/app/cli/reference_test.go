@@ -30,7 +30,7 @@ func TestReferenceOfCommands(t *testing.T) {
 		t.Setenv(name, "") // each changes a default
 	}
 	shared := &cobra.Command{}
-	addFinder(shared)
+	newSession(shared)
 	r := reference{shared: shared.PersistentFlags()}
 	root := Command()
 	index, details := "", ""

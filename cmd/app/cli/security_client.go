@@ -24,25 +24,25 @@ type securityClient interface {
 }
 
 // mutateSecurity is like mutate, but also works with only --bootstrap-server. A dry run always needs the quorum.
-func (f *finder) mutateSecurity(cmd *cobra.Command, dryRun bool, verb string, send func(context.Context, securityClient) (outcome, error)) error {
-	if dryRun || !f.onlyBrokers() {
-		return f.mutate(cmd, dryRun, mutation{verb: verb, send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) { return send(ctx, c) }})
+func (s *Session) mutateSecurity(cmd *cobra.Command, dryRun bool, verb string, send func(context.Context, securityClient) (outcome, error)) error {
+	if dryRun || !s.onlyBrokers() {
+		return s.mutate(cmd, dryRun, mutation{verb: verb, send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) { return send(ctx, c) }})
 	}
-	return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+	return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 		out, err := send(ctx, viaBroker{admin.Kafka})
 		if err != nil {
 			return err
 		}
-		return f.printOutcome(cmd, false, verb, out)
+		return s.printOutcome(cmd, false, verb, out)
 	})
 }
 
 // runAnywhere is like run, but calls ask if only brokers were specified.
-func (r query[Q, A]) runAnywhere(f *finder, cmd *cobra.Command, req Q, ask func(viaBroker, context.Context, Q) (A, error)) (resp A, err error) {
-	if f.asOf != "" || !f.onlyBrokers() {
-		return r.run(f, cmd, req)
+func (r query[Q, A]) runAnywhere(s *Session, cmd *cobra.Command, req Q, ask func(viaBroker, context.Context, Q) (A, error)) (resp A, err error) {
+	if s.asOf != "" || !s.onlyBrokers() {
+		return r.run(s, cmd, req)
 	}
-	err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+	err = s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 		return admin.ReadCurrent(ctx, func() error {
 			resp, err = ask(viaBroker{admin.Kafka}, ctx, req)
 			return err

@@ -23,11 +23,11 @@ const resetBatch = 100
 
 func securityCommand() *cobra.Command {
 	cmd := parentCommand("security", "Review who has access to the cluster")
-	cmd.AddCommand(addFinder(cmd).securityReview())
+	cmd.AddCommand(securityReview(newSession(cmd)))
 	return cmd
 }
 
-func (f *finder) securityReview() *cobra.Command {
+func securityReview(s *Session) *cobra.Command {
 	var before moment
 	var reset, yes bool
 	cmd := &cobra.Command{
@@ -46,19 +46,19 @@ It also lists the denied certificates, and warns of removed nodes whose certific
 			if reset && before == "" {
 				return exit.Usage("pass the time at which the cluster was secured, or 0s to remove everything", "--reset needs --before")
 			}
-			found, err := f.findGrants(cmd, before)
+			found, err := findGrants(s, cmd, before)
 			if err != nil {
 				return err
 			}
 			if !reset {
-				return cmp.Or(f.printGrants(cmd, found), f.warnOfRemovedNodes(cmd, found.image))
+				return cmp.Or(printGrants(s, cmd, found), warnOfRemovedNodes(s, cmd, found.image))
 			}
 			if !yes {
 				if err := confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?", len(found.ACLs), len(found.Credentials), len(found.Tokens))); err != nil {
 					return err
 				}
 			}
-			return advice.WithFix(f.mutate(cmd, false, mutation{verb: "reset", send: found.remove}), "repeat the command to remove the rest")
+			return advice.WithFix(s.mutate(cmd, false, mutation{verb: "reset", send: found.remove}), "repeat the command to remove the rest")
 		},
 	}
 	cmd.Flags().Var(&before, "before", "select only what already existed at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
@@ -75,13 +75,13 @@ type grants struct {
 }
 
 // findGrants returns the current grants that existed at an earlier moment, or all if the moment is empty.
-func (f *finder) findGrants(cmd *cobra.Command, before moment) (grants, error) {
-	ctx, cancel := f.withTimeout(cmd)
+func findGrants(s *Session, cmd *cobra.Command, before moment) (grants, error) {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	now, err := f.imageAt(ctx, "")
+	now, err := s.imageAt(ctx, "")
 	then := now
 	if err == nil && before != "" {
-		then, err = f.imageAt(ctx, string(before))
+		then, err = s.imageAt(ctx, string(before))
 	}
 	if err != nil {
 		return grants{}, err
@@ -89,10 +89,10 @@ func (f *finder) findGrants(cmd *cobra.Command, before moment) (grants, error) {
 	return grants{inspect.GrantsOf(now, then), now}, nil
 }
 
-func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
-	ctx, cancel := f.withTimeout(cmd)
+func printGrants(s *Session, cmd *cobra.Command, g grants) error {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	origins, err := readCluster(f, func(c *inspect.Cluster) (r inspect.Result[inspect.Origins], err error) {
+	origins, err := readCluster(s, func(c *inspect.Cluster) (r inspect.Result[inspect.Origins], err error) {
 		r.Value, err = c.ReadOrigins(ctx, inspect.Origins{})
 		return r, err
 	})
@@ -108,7 +108,7 @@ func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
 		}
 		table.Add(r.Kind, r.Item, origin)
 	}
-	return output.Print(cmd.OutOrStdout(), f.format, list, table)
+	return output.Print(cmd.OutOrStdout(), s.format, list, table)
 }
 
 // remove deletes the grants. ACLs go last, so that deny ACLs still apply while the old users can log in.
@@ -146,9 +146,9 @@ func (g grants) remove(ctx context.Context, c *client.Client, dryRun bool) (outc
 	return out, nil
 }
 
-// events returns a part of the history as a quorum node has sent it.
-func (f *finder) events(ctx context.Context, req *quorumv1.HistoryRequest) (inspect.Events, error) {
-	return readCluster(f, func(c *inspect.Cluster) (r inspect.Result[inspect.Events], err error) {
+// readEvents returns a part of the history as a quorum node has sent it.
+func readEvents(ctx context.Context, s *Session, req *quorumv1.HistoryRequest) (inspect.Events, error) {
+	return readCluster(s, func(c *inspect.Cluster) (r inspect.Result[inspect.Events], err error) {
 		r.Value, err = c.Events(ctx, req)
 		return r, err
 	})

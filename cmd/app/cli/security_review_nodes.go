@@ -31,12 +31,12 @@ func clusterOf(names []principal.Node) string {
 }
 
 // warnOfRemovedNodes names the nodes that have left a cluster with TLS, and whose names are not denied.
-func (f *finder) warnOfRemovedNodes(cmd *cobra.Command, img *fsm.Image) error {
-	if store, err := f.quorumTLS(); err != nil || store == nil {
+func warnOfRemovedNodes(s *Session, cmd *cobra.Command, img *fsm.Image) error {
+	if store, err := s.quorumTLS(); err != nil || store == nil {
 		return err
 	}
-	return f.withQuorum(cmd, "review the certificates", func(ctx context.Context, c *client.Client) error {
-		history, err := f.events(ctx, &quorumv1.HistoryRequest{Registrations: true})
+	return s.withQuorum(cmd, "review the certificates", func(ctx context.Context, c *client.Client) error {
+		history, err := readEvents(ctx, s, &quorumv1.HistoryRequest{Registrations: true})
 		if err != nil {
 			cmd.PrintErrln("warning: the removed brokers are unknown:", err)
 		}

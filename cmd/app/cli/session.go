@@ -11,10 +11,10 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
-// finder holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:
+// Session holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:
 // --bootstrap-server and --controllers, --config, --data, SKIFF_CONTROLLERS, SKIFF_DATA, and ./skiff-data. If a profile
 // applies, it fills bootstrap, controllers and commandConfig before the command runs.
-type finder struct {
+type Session struct {
 	bootstrap     []string
 	controllers   []string
 	data          string
@@ -38,34 +38,34 @@ type finder struct {
 	dial tlsfiles.DialFunc
 }
 
-// addFinder adds the shared flags to a command and its subcommands.
-func addFinder(cmd *cobra.Command) *finder {
-	f := &finder{format: output.Table, stderr: io.Discard}
+// newSession adds the shared flags to a command and its subcommands.
+func newSession(cmd *cobra.Command) *Session {
+	s := &Session{format: output.Table, stderr: io.Discard}
 	flags := cmd.PersistentFlags()
-	flags.StringSliceVar(&f.bootstrap, "bootstrap-server", nil, "addresses of brokers, as `host:port,...`")
-	flags.StringSliceVar(&f.controllers, "controllers", nil, "addresses of quorum nodes, as `host:port,...` (env SKIFF_CONTROLLERS)")
-	flags.StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
-	flags.StringVarP(&f.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
-	f.commandConfigFlag(flags)
-	f.profileFlag(cmd)
+	flags.StringSliceVar(&s.bootstrap, "bootstrap-server", nil, "addresses of brokers, as `host:port,...`")
+	flags.StringSliceVar(&s.controllers, "controllers", nil, "addresses of quorum nodes, as `host:port,...` (env SKIFF_CONTROLLERS)")
+	flags.StringVar(&s.data, "data", dataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
+	flags.StringVarP(&s.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
+	s.commandConfigFlag(flags)
+	s.profileFlag(cmd)
 	cmd.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
-		f.dial, _ = cmd.Context().Value(dialKey{}).(tlsfiles.DialFunc)
-		f.useProfile(cmd)
+		s.dial, _ = cmd.Context().Value(dialKey{}).(tlsfiles.DialFunc)
+		s.useProfile(cmd)
 	}
-	f.timeout = 10 * time.Second
-	flags.Var((*timeoutFlag)(&f.timeout), "timeout", "time limit for the whole command")
-	flags.VarP(&f.format, "output", "o", "output format")
-	f.dataFlag = func() bool { return flags.Changed("data") }
-	return f
+	s.timeout = 10 * time.Second
+	flags.Var((*timeoutFlag)(&s.timeout), "timeout", "time limit for the whole command")
+	flags.VarP(&s.format, "output", "o", "output format")
+	s.dataFlag = func() bool { return flags.Changed("data") }
+	return s
 }
 
-// localFinder returns a finder for the local cluster in a directory.
-func localFinder(data string, timeout time.Duration) *finder {
-	return &finder{data: data, dataFlag: func() bool { return true }, timeout: timeout, stderr: io.Discard}
+// localSession returns a session for the local cluster in a directory.
+func localSession(data string, timeout time.Duration) *Session {
+	return &Session{data: data, dataFlag: func() bool { return true }, timeout: timeout, stderr: io.Discard}
 }
 
 // withTimeout returns the command's context, limited by --timeout.
-func (f *finder) withTimeout(cmd *cobra.Command) (context.Context, context.CancelFunc) {
-	f.stderr = cmd.ErrOrStderr()
-	return context.WithTimeout(cmd.Context(), f.timeout)
+func (s *Session) withTimeout(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	s.stderr = cmd.ErrOrStderr()
+	return context.WithTimeout(cmd.Context(), s.timeout)
 }

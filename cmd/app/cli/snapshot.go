@@ -21,10 +21,10 @@ const snapshotTimeout = 10 * time.Minute
 
 func snapshotCommand() *cobra.Command {
 	cmd := parentCommand("snapshot", "Save, inspect, compare and restore metadata snapshots")
-	f := addFinder(cmd)
-	f.timeout = snapshotTimeout
+	s := newSession(cmd)
+	s.timeout = snapshotTimeout
 	cmd.PersistentFlags().Lookup("timeout").DefValue = snapshotTimeout.String()
-	cmd.AddCommand(f.snapshotSave(), f.snapshotInspect(), f.snapshotTop(), f.snapshotVerify(), f.snapshotDiff(), f.snapshotRestore())
+	cmd.AddCommand(snapshotSave(s), snapshotInspect(s), snapshotTop(s), snapshotVerify(s), snapshotDiff(s), snapshotRestore(s))
 	return cmd
 }
 

@@ -62,7 +62,7 @@ func differences(a, b *fsm.Image) []diffChange {
 	return list
 }
 
-func (f *finder) snapshotDiff() *cobra.Command {
+func snapshotDiff(s *Session) *cobra.Command {
 	live := false
 	cmd := &cobra.Command{
 		Use:   "diff A B | diff A --live",
@@ -80,9 +80,9 @@ Exits like diff: 0 if there are no differences, 1 if there are, and 2 on an erro
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			return f.diff(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr(), args, live)
+			return printDiff(ctx, s, cmd.OutOrStdout(), cmd.ErrOrStderr(), args, live)
 		},
 	}
 	cmd.Flags().BoolVar(&live, "live", false, "compare A with the live cluster")
@@ -96,7 +96,7 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-func (f *finder) diff(ctx context.Context, w, progress io.Writer, args []string, live bool) error {
+func printDiff(ctx context.Context, s *Session, w, progress io.Writer, args []string, live bool) error {
 	a, sideA, err := imageOf(args[0], progress)
 	if err != nil {
 		return cannotCompare(err)
@@ -104,7 +104,7 @@ func (f *finder) diff(ctx context.Context, w, progress io.Writer, args []string,
 	var b *fsm.Image
 	var sideB diffSide
 	if live {
-		b, sideB, err = f.liveImage(ctx)
+		b, sideB, err = liveImage(ctx, s)
 	} else {
 		b, sideB, err = imageOf(args[1], progress)
 	}
@@ -113,7 +113,7 @@ func (f *finder) diff(ctx context.Context, w, progress io.Writer, args []string,
 	}
 	result := diffed{A: sideA, B: sideB, Changes: differences(a, b)}
 	result.Equal = len(result.Changes) == 0
-	if err := result.printChanges(w, f.format); err != nil {
+	if err := result.printChanges(w, s.format); err != nil {
 		return err
 	}
 	if result.Equal {
@@ -179,8 +179,8 @@ func imageOf(path string, progress io.Writer) (*fsm.Image, diffSide, error) {
 	return img, sideOfDiff(path, img), nil
 }
 
-func (f *finder) liveImage(ctx context.Context) (*fsm.Image, diffSide, error) {
-	img, err := f.imageAt(ctx, "")
+func liveImage(ctx context.Context, s *Session) (*fsm.Image, diffSide, error) {
+	img, err := s.imageAt(ctx, "")
 	if err != nil {
 		return nil, diffSide{}, err
 	}

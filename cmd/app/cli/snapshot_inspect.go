@@ -53,7 +53,7 @@ type kindUsage struct {
 	Bytes   uint64 `json:"bytes"`
 }
 
-func (f *finder) snapshotInspect() *cobra.Command {
+func snapshotInspect(s *Session) *cobra.Command {
 	var topics, brokers bool
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
@@ -78,7 +78,7 @@ is a checksum of the metadata.`,
 				}
 				v.list(img, topics, brokers)
 			}
-			return v.print(cmd.OutOrStdout(), f.format)
+			return v.print(cmd.OutOrStdout(), s.format)
 		},
 	}
 	cmd.Flags().BoolVar(&topics, "topics", false, "also list the topics")

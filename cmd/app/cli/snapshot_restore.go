@@ -20,7 +20,7 @@ import (
 
 // restoring holds the flags and output streams of `skiff snapshot restore`.
 type restoring struct {
-	f         *finder
+	session   *Session
 	voters    string
 	clusterID string
 	replace   bool
@@ -34,8 +34,8 @@ type restoring struct {
 	stderr     io.Writer
 }
 
-func (f *finder) snapshotRestore() *cobra.Command {
-	r := &restoring{f: f}
+func snapshotRestore(s *Session) *cobra.Command {
+	r := &restoring{session: s}
 	cmd := &cobra.Command{
 		Use:   "restore FILE --voters ID@HOST:PORT,...",
 		Short: "Restore a snapshot into running, empty quorum nodes",
@@ -99,18 +99,18 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	}
 	progress := output.ProgressOf(r.stderr)
 	defer progress.Clear()
-	options, err := r.f.bootstrapOptions(r.clusterID, progress)
+	options, err := bootstrapOptions(r.session, r.clusterID, progress)
 	if err != nil {
 		return err
 	}
 	options.WatchForBrokers = true
 	progress.Update(output.Task{Name: "restoring"})
-	ctx, cancel := context.WithTimeout(ctx, r.f.timeout+bootstrap.BrokerWatch+2*askBrokerTimeout) // an unreachable broker delays both checks
+	ctx, cancel := context.WithTimeout(ctx, r.session.timeout+bootstrap.BrokerWatch+2*askBrokerTimeout) // an unreachable broker delays both checks
 	defer cancel()
 	restored, err := bootstrap.Restore(ctx, voters,
 		bootstrap.Restoration{
-			Image: img, Replace: r.replace, Witnesses: witnesses, Controllers: r.f.knownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
-			AskBroker: r.f.askBroker, GoBack: r.goBack,
+			Image: img, Replace: r.replace, Witnesses: witnesses, Controllers: r.session.knownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
+			AskBroker: brokerAsker(r.session), GoBack: r.goBack,
 		},
 		options)
 	if errors.Is(err, bootstrap.ErrNewerMetadata) {
@@ -124,7 +124,7 @@ func (r *restoring) run(ctx context.Context, path string) error {
 		for node := range img.Controllers() {
 			former = append(former, node.ID)
 		}
-		r.f.adviseDenials(ctx, r.stderr, former, voters)
+		adviseDenials(ctx, r.session, r.stderr, former, voters)
 	}
 	progress.Clear()
 	return r.report(path, restored)
@@ -136,8 +136,8 @@ func (r *restoring) wayWithoutLoss(found bootstrap.Restored) string {
 		return "restore a new snapshot of the running quorum"
 	}
 	arguments, orFile := r.voters, ""
-	if r.f.commandConfig != "" {
-		arguments += " --command-config " + r.f.commandConfig
+	if r.session.commandConfig != "" {
+		arguments += " --command-config " + r.session.commandConfig
 	}
 	for _, path := range r.witnesses {
 		if isDirectory(path) {
@@ -150,10 +150,10 @@ func (r *restoring) wayWithoutLoss(found bootstrap.Restored) string {
 }
 
 // bootstrapOptions returns the options of a restore or a recovery.
-func (f *finder) bootstrapOptions(clusterID string, progress *output.Progress) (bootstrap.Options, error) {
-	certificate, err := f.quorumTLS()
+func bootstrapOptions(s *Session, clusterID string, progress *output.Progress) (bootstrap.Options, error) {
+	certificate, err := s.quorumTLS()
 	return bootstrap.Options{
-		ClusterID: clusterID, TLS: certificate, Dial: f.dial,
+		ClusterID: clusterID, TLS: certificate, Dial: s.dial,
 		Progress: func(line string) { fmt.Fprintln(progress, config.Printable(line)) },
 		Advance: func(p bootstrap.Phase) {
 			progress.Update(output.Task{Name: p.Name, Done: p.Done, Total: p.Total, Unit: p.Unit})
@@ -272,7 +272,7 @@ func (r *restoring) report(path string, done bootstrap.Restored) error {
 			r.note("  " + line)
 		}
 	}
-	if err := output.Print(r.stdout, r.f.format, value, value.table()); err != nil {
+	if err := output.Print(r.stdout, r.session.format, value, value.table()); err != nil {
 		return err
 	}
 	if value.Changed {
@@ -291,7 +291,7 @@ const leaderTimeout = 15 * time.Second
 // A timeout is only a warning, because the restore itself is complete.
 func (r *restoring) awaitLeader() {
 	controllers := addressesOfVoters(r.voters)
-	c, err := r.f.dialQuorum(controllers)
+	c, err := r.session.dialQuorum(controllers)
 	if err != nil {
 		r.note(fmt.Sprintf("warning: %v", err))
 		return

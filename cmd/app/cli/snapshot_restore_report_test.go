@@ -30,7 +30,7 @@ func TestRestoreDryRunHidesRandomIDs(t *testing.T) {
 			t.Fatal(err)
 		}
 		var stdout, stderr bytes.Buffer
-		r := &restoring{f: &finder{format: "json"}, voters: "101@h:1", replace: c.replace, dryRun: true, stdout: &stdout, stderr: &stderr}
+		r := &restoring{session: &Session{format: "json"}, voters: "101@h:1", replace: c.replace, dryRun: true, stdout: &stdout, stderr: &stderr}
 		done := bootstrap.Restored{Before: before, After: after, Result: bootstrap.Result{ClusterID: c.clusterID, Lineage: after.Lineage().ID, Resumed: c.resumed}}
 		if err := r.report("x", done); err != nil {
 			t.Fatal(err)

@@ -41,7 +41,7 @@ const statusTimeout = 5 * time.Second
 
 // saving holds the flags and state of `skiff snapshot save`.
 type saving struct {
-	f         *finder
+	session   *Session
 	from      string
 	dataDir   string
 	committed bool
@@ -52,8 +52,8 @@ type saving struct {
 	incomplete error
 }
 
-func (f *finder) snapshotSave() *cobra.Command {
-	s := &saving{f: f}
+func snapshotSave(s *Session) *cobra.Command {
+	save := &saving{session: s}
 	cmd := &cobra.Command{
 		Use:   "save FILE|-",
 		Short: "Save a snapshot of the metadata to a file",
@@ -70,17 +70,17 @@ pass --committed.`,
 			"  skiff snapshot save rescue.snapshot --data-dir /var/lib/skiff/quorum",
 		Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s.stdout, s.stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
+			save.stdout, save.stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			ctx, _, stop := untilSignal(cmd.Context())
 			defer stop()
-			return s.run(ctx, args[0])
+			return save.run(ctx, args[0])
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&s.from, "from", "", "save from the quorum node at `HOST:PORT`, even if it lags (default: the active controller)")
-	flags.StringVar(&s.dataDir, "data-dir", "", "save from the data `DIRECTORY` of a broker or a stopped quorum node")
-	flags.BoolVar(&s.committed, "committed", false, "with --data-dir: omit entries that may be uncommitted")
-	flags.BoolVar(&s.overwrite, "overwrite", false, "replace FILE if it exists (follows symbolic links)")
+	flags.StringVar(&save.from, "from", "", "save from the quorum node at `HOST:PORT`, even if it lags (default: the active controller)")
+	flags.StringVar(&save.dataDir, "data-dir", "", "save from the data `DIRECTORY` of a broker or a stopped quorum node")
+	flags.BoolVar(&save.committed, "committed", false, "with --data-dir: omit entries that may be uncommitted")
+	flags.BoolVar(&save.overwrite, "overwrite", false, "replace FILE if it exists (follows symbolic links)")
 	return cmd
 }
 
@@ -104,7 +104,7 @@ func (s *saving) run(ctx context.Context, path string) error {
 	if path == standardOutput {
 		report = s.stderr
 	}
-	if err := output.Print(report, s.f.format, result, result.table()); err != nil {
+	if err := output.Print(report, s.session.format, result, result.table()); err != nil {
 		return err
 	}
 	if s.incomplete != nil {
@@ -136,7 +136,7 @@ func (s *saving) fill(ctx context.Context, sink *snapshotSink) (saved, error) {
 
 // live saves from a quorum node.
 func (s *saving) live(ctx context.Context, sink io.Writer) (saved, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.session.timeout)
 	defer cancel()
 	c, source, err := s.source(ctx)
 	if err != nil {
@@ -158,10 +158,10 @@ func (s *saving) live(ctx context.Context, sink io.Writer) (saved, error) {
 // source selects the node to save from: --from, the active controller, or the most up-to-date node, in that order.
 func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 	if s.from != "" {
-		c, err := s.f.dialQuorum([]string{s.from})
+		c, err := s.session.dialQuorum([]string{s.from})
 		return c, s.from, err
 	}
-	c, controllers, err := s.f.quorum(ctx)
+	c, controllers, err := s.session.quorum(ctx)
 	if err != nil {
 		return nil, "", err
 	}

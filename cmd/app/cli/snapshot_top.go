@@ -18,7 +18,7 @@ type objectUsage struct {
 	Records    uint64 `json:"records"`
 }
 
-func (f *finder) snapshotTop() *cobra.Command {
+func snapshotTop(s *Session) *cobra.Command {
 	limit := 0
 	cmd := &cobra.Command{
 		Use:   "top FILE",
@@ -42,7 +42,7 @@ file is read and verified.`,
 				list = append(list, u)
 				table.Add(u.Object, u.Bytes, u.Share, u.Partitions, u.Records)
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			return output.Print(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 	cmd.Flags().IntVar(&limit, "limit", 10, "number of objects to list")

@@ -26,7 +26,7 @@ type verified struct {
 	unread         bool   // an I/O error occurred, so the snapshot itself may be valid
 }
 
-func (f *finder) snapshotVerify() *cobra.Command {
+func snapshotVerify(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify FILE...",
 		Short: "Check that snapshots are complete and valid",
@@ -50,7 +50,7 @@ position.`,
 				bad += boolToInt(!v.OK)
 				unread += boolToInt(v.unread)
 			}
-			if err := output.Print(cmd.OutOrStdout(), f.format, results, table); err != nil {
+			if err := output.Print(cmd.OutOrStdout(), s.format, results, table); err != nil {
 				return err
 			}
 			if unread > 0 && unread == bad {

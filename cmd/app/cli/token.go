@@ -12,8 +12,8 @@ import (
 
 func tokenCommand() *cobra.Command {
 	cmd := parentCommand("token", "Manage delegation tokens")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.tokenCreate(), f.tokenList(), f.tokenRenew(), f.tokenExpire())
+	s := newSession(cmd)
+	cmd.AddCommand(tokenCreate(s), tokenList(s), tokenRenew(s), tokenExpire(s))
 	return cmd
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) tokenCreate() *cobra.Command {
+func tokenCreate(s *Session) *cobra.Command {
 	owner, renewers, lifetime, dryRun := "", []string(nil), time.Duration(0), false
 	cmd := &cobra.Command{
 		Use: "create", Short: "Create a delegation token and print its secret (shown only once)", Args: noArgs,
@@ -25,13 +25,13 @@ func (f *finder) tokenCreate() *cobra.Command {
 			}
 			req := &controllerv1.CreateDelegationTokenRequest{Owner: owner, Renewers: renewers, MaxLifetimeMs: lifetime.Milliseconds(), ValidateOnly: dryRun}
 			if dryRun {
-				return f.mutate(cmd, dryRun, mutation{verb: "create a delegation token", send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) {
+				return s.mutate(cmd, dryRun, mutation{verb: "create a delegation token", send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) {
 					req.Context = requestContext("CreateDelegationToken")
 					resp, err := c.CreateDelegationToken(ctx, req)
 					return outcome{items: []itemOutcome{item("token of "+owner, nil)}, dryRun: resp.GetDryRun()}, err
 				}})
 			}
-			return f.withQuorum(cmd, "create a delegation token", func(ctx context.Context, c *client.Client) error {
+			return s.withQuorum(cmd, "create a delegation token", func(ctx context.Context, c *client.Client) error {
 				req.Context = requestContext("CreateDelegationToken")
 				resp, err := c.CreateDelegationToken(ctx, req)
 				if err != nil {
@@ -44,7 +44,7 @@ func (f *finder) tokenCreate() *cobra.Command {
 					Wide: []string{"renewable until"}, Below: []string{"hmac"},
 				}
 				table.Add(made.ID, made.Owner, made.Expires, made.AtMost, made.HMAC)
-				return output.Print(cmd.OutOrStdout(), f.format, made, table)
+				return output.Print(cmd.OutOrStdout(), s.format, made, table)
 			})
 		},
 	}

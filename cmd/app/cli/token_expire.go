@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) tokenExpire() *cobra.Command {
+func tokenExpire(s *Session) *cobra.Command {
 	in, dryRun := time.Duration(0), false
 	cmd := &cobra.Command{
 		Use: "expire ID", Short: "Expire a delegation token, now or after a delay", Args: oneArg,
@@ -23,7 +23,7 @@ func (f *finder) tokenExpire() *cobra.Command {
 			if period == 0 {
 				period = -1 // a negative period expires the token immediately
 			}
-			return f.mutate(cmd, dryRun, mutation{verb: "expire a delegation token", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+			return s.mutate(cmd, dryRun, mutation{verb: "expire a delegation token", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 				resp, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
 					Context: requestContext("ExpireDelegationToken"), TokenId: args[0], ExpiryPeriodMs: period, ValidateOnly: dryRun,
 				})

@@ -15,12 +15,12 @@ var listTokens = query[*controllerv1.ListDelegationTokensRequest, *controllerv1.
 	"list delegation tokens", (*client.Client).ListDelegationTokens, controller.ListDelegationTokens,
 }
 
-func (f *finder) tokenList() *cobra.Command {
+func tokenList(s *Session) *cobra.Command {
 	var owners []string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List delegation tokens; secrets are not shown", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := listTokens.run(f, cmd, &controllerv1.ListDelegationTokensRequest{Context: requestContext("ListDelegationTokens"), Owners: owners})
+			resp, err := listTokens.run(s, cmd, &controllerv1.ListDelegationTokensRequest{Context: requestContext("ListDelegationTokens"), Owners: owners})
 			if err != nil {
 				return err
 			}
@@ -30,13 +30,13 @@ func (f *finder) tokenList() *cobra.Command {
 				Wide: []string{"issued", "renewable until"}, Below: []string{"renewers"},
 			}
 			for _, t := range resp.GetTokens() {
-				s := shown(t)
-				list = append(list, s)
-				table.Add(s.ID, s.Owner, strings.Join(s.Renewers, ","), s.Issued, s.Expires, s.AtMost)
+				shown := shown(t)
+				list = append(list, shown)
+				table.Add(shown.ID, shown.Owner, strings.Join(shown.Renewers, ","), shown.Issued, shown.Expires, shown.AtMost)
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			return output.Print(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 	cmd.Flags().StringSliceVar(&owners, "owner", nil, "list only the tokens of this principal (repeatable)")
-	return f.asOfFlag(cmd)
+	return s.asOfFlag(cmd)
 }

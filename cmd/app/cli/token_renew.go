@@ -10,12 +10,12 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) tokenRenew() *cobra.Command {
+func tokenRenew(s *Session) *cobra.Command {
 	period, dryRun := time.Duration(0), false
 	cmd := &cobra.Command{
 		Use: "renew ID", Short: "Extend the validity of a delegation token", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.mutate(cmd, dryRun, mutation{verb: "renew a delegation token", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+			return s.mutate(cmd, dryRun, mutation{verb: "renew a delegation token", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 				resp, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
 					Context: requestContext("RenewDelegationToken"), TokenId: args[0], RenewPeriodMs: period.Milliseconds(), ValidateOnly: dryRun,
 				})

@@ -74,8 +74,8 @@ func (k *tool) output(t *testing.T, line string) string {
 }
 
 // session returns a session with the tool's addresses.
-func (k *tool) session() *finder {
-	return &finder{dial: k.dial, controllers: k.controllers, bootstrap: k.bootstrap, timeout: 10 * time.Second}
+func (k *tool) session() *Session {
+	return &Session{dial: k.dial, controllers: k.controllers, bootstrap: k.bootstrap, timeout: 10 * time.Second}
 }
 
 // expectExit runs a command, and checks its exit code and that its output contains text. It returns the output.

@@ -10,9 +10,9 @@ import (
 // topicCommand manages topics. create, list, describe and delete use the Kafka protocol, so they see what clients see.
 func topicCommand() *cobra.Command {
 	cmd := parentCommand("topic", "Manage topics, and write and read their records")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.topicCreate(), f.asOfFlag(f.topicList()), f.asOfFlag(f.topicDescribe()), f.topicAlter(), f.topicDelete(), f.topicUndelete())
-	cmd.AddCommand(f.topicProduce(), f.topicConsume(), f.topicTrim())
+	s := newSession(cmd)
+	cmd.AddCommand(topicCreate(s), s.asOfFlag(topicList(s)), s.asOfFlag(topicDescribe(s)), topicAlter(s), topicDelete(s), topicUndelete(s))
+	cmd.AddCommand(topicProduce(s), topicConsume(s), topicTrim(s))
 	return cmd
 }
 

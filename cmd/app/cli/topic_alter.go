@@ -16,7 +16,7 @@ import (
 
 // topicAlter adds partitions and changes configs, in two requests. It validates the configs first, because added
 // partitions cannot be removed if the second request fails.
-func (f *finder) topicAlter() *cobra.Command {
+func topicAlter(s *Session) *cobra.Command {
 	var partitions int32
 	var settings, removed []string
 	dryRun := false
@@ -37,23 +37,23 @@ func (f *finder) topicAlter() *cobra.Command {
 				return exit.Usage(cmd.CommandPath()+" --help", "nothing to change: pass --partitions, --config or --delete-config")
 			}
 			topic := configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, name: args[0]}
-			if err := f.checkUnset(cmd, topic, removed); err != nil {
+			if err := checkUnset(s, cmd, topic, removed); err != nil {
 				return err
 			}
 			if partitions != 0 && len(changes) > 0 {
-				if err := f.validate(cmd, f.alterConfigs(topic, changes)); err != nil {
+				if err := s.validate(cmd, alterConfigs(s, topic, changes)); err != nil {
 					return err
 				}
 			}
 			if partitions != 0 {
-				if err := f.mutate(cmd, dryRun, addPartitions(args[0], partitions)); err != nil {
+				if err := s.mutate(cmd, dryRun, addPartitions(args[0], partitions)); err != nil {
 					return err
 				}
 			}
 			if len(changes) == 0 {
 				return nil
 			}
-			return f.mutate(cmd, dryRun, f.alterConfigs(topic, changes))
+			return s.mutate(cmd, dryRun, alterConfigs(s, topic, changes))
 		},
 	}
 	cmd.Flags().Int32Var(&partitions, "partitions", 0, "new total number of partitions; it can only grow")

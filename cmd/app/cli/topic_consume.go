@@ -46,7 +46,7 @@ type consumeFlags struct {
 	format, from, until, key, isolation, registry string
 }
 
-func (f *finder) topicConsume() *cobra.Command {
+func topicConsume(s *Session) *cobra.Command {
 	var c consumeFlags
 	cmd := &cobra.Command{
 		Use: "consume NAME", Short: "Print the records of a topic", Long: consumeHelp, Args: oneArg,
@@ -56,7 +56,7 @@ func (f *finder) topicConsume() *cobra.Command {
   skiff topic consume orders --partition 3 --from 1200 -n 5 --format '%o:%k:%v\n'
   skiff topic consume orders --group readers -n 100`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := cmp.Or(c.checkCombination(cmd, f.format), c.parse(cmd, time.Now())); err != nil {
+			if err := cmp.Or(c.checkCombination(cmd, s.format), c.parse(cmd, time.Now())); err != nil {
 				return err
 			}
 			registry, err := openRegistry(c.registry)
@@ -70,8 +70,8 @@ func (f *finder) topicConsume() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			c.options.Warn = func(warning string) { fmt.Fprintln(f.stderr, "warning:", warning) }
-			return f.withStream(cmd, args[0], c.options.Patience, func(ctx context.Context, topic *records.Topic) error {
+			c.options.Warn = func(warning string) { fmt.Fprintln(s.stderr, "warning:", warning) }
+			return withStream(s, cmd, args[0], c.options.Patience, func(ctx context.Context, topic *records.Topic) error {
 				switch err := pipe.Consume(ctx, topic, sink, c.options); {
 				case !errors.Is(err, context.Canceled):
 					return err

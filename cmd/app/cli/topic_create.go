@@ -26,7 +26,7 @@ type createdTopic struct {
 	Replicas   int16  `json:"replication_factor"`
 }
 
-func (f *finder) topicCreate() *cobra.Command {
+func topicCreate(s *Session) *cobra.Command {
 	partitions, replicas := int32(-1), int16(-1)
 	var settings []string
 	dryRun := false
@@ -43,9 +43,9 @@ func (f *finder) topicCreate() *cobra.Command {
 					"--partitions %d: one request can create at most %d", partitions, limit)
 			}
 			if dryRun {
-				return f.dryRunCreate(cmd, names, partitions, replicas, configs)
+				return dryRunCreate(s, cmd, names, partitions, replicas, configs)
 			}
-			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+			return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 				results, err := admin.CreateTopics(ctx, partitions, replicas, configs, names...)
 				if err != nil {
 					return err
@@ -66,7 +66,7 @@ func (f *finder) topicCreate() *cobra.Command {
 						fmt.Fprintln(output.Escape(cmd.ErrOrStderr()), line)
 					}
 				}
-				return failed.report(cmd.OutOrStdout(), f.format, created, table)
+				return failed.report(cmd.OutOrStdout(), s.format, created, table)
 			})
 		},
 	}
@@ -93,8 +93,8 @@ func parseSettings(settings []string) (map[string]*string, error) {
 }
 
 // dryRunCreate sends the dry run directly to the controller, because the Kafka protocol cannot return its details.
-func (f *finder) dryRunCreate(cmd *cobra.Command, names []string, partitions int32, replicas int16, configs map[string]*string) error {
-	return f.mutate(cmd, true, mutation{verb: "create topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+func dryRunCreate(s *Session, cmd *cobra.Command, names []string, partitions int32, replicas int16, configs map[string]*string) error {
+	return s.mutate(cmd, true, mutation{verb: "create topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.CreateTopicsRequest{Context: requestContext("CreateTopics"), ValidateOnly: dryRun}
 		for _, name := range names {
 			topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: partitions, ReplicationFactor: int32(replicas)}

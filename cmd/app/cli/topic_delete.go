@@ -13,15 +13,15 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-func (f *finder) topicDelete() *cobra.Command {
+func topicDelete(s *Session) *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
 		Use: "delete NAME...", Short: "Delete topics and all their records", Args: atLeastOneArg,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if dryRun {
-				return f.dryRunDelete(cmd, names)
+				return dryRunDelete(s, cmd, names)
 			}
-			if err := f.checkProfile(); err != nil { // the profile must appear before the question
+			if err := s.checkProfile(); err != nil { // the profile must appear before the question
 				return err
 			}
 			if !yes {
@@ -29,7 +29,7 @@ func (f *finder) topicDelete() *cobra.Command {
 					return err
 				}
 			}
-			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+			return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 				results, err := admin.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err
@@ -45,7 +45,7 @@ func (f *finder) topicDelete() *cobra.Command {
 					deleted = append(deleted, a.Topic)
 					table.Add(a.Topic)
 				}
-				return failed.report(cmd.OutOrStdout(), f.format, deleted, table)
+				return failed.report(cmd.OutOrStdout(), s.format, deleted, table)
 			})
 		},
 	}
@@ -54,8 +54,8 @@ func (f *finder) topicDelete() *cobra.Command {
 }
 
 // dryRunDelete sends the dry run directly to the controller, because Kafka's DeleteTopics has no validate-only mode.
-func (f *finder) dryRunDelete(cmd *cobra.Command, names []string) error {
-	return f.mutate(cmd, true, mutation{verb: "delete topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+func dryRunDelete(s *Session, cmd *cobra.Command, names []string) error {
+	return s.mutate(cmd, true, mutation{verb: "delete topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.DeleteTopicsRequest{Context: requestContext("DeleteTopics"), ValidateOnly: dryRun}
 		for _, name := range names {
 			req.Topics = append(req.Topics, &controllerv1.DeletableTopic{Name: name})

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-func (f *finder) topicDescribe() *cobra.Command {
+func topicDescribe(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "describe NAME...", Short: "Describe topics and their partitions", Args: atLeastOneArg,
 		Long: `Describe topics and their partitions. START is the log start offset, END the high watermark, and SIZE
@@ -25,12 +25,12 @@ the size of the largest replica. -o wide adds the lag of each replica, in offset
 The command needs Describe on the topic. Sizes need Describe on the cluster, and configs need
 DescribeConfigs on the topic; without these rights it leaves them out. --as-of shows no offsets or sizes.`,
 		RunE: func(cmd *cobra.Command, names []string) error {
-			if f.asOf != "" {
-				return f.describeAsOf(cmd, names)
+			if s.asOf != "" {
+				return describeAsOf(s, cmd, names)
 			}
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Topic], error) { return c.DescribeTopics(ctx, names) })
+			list, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.Topic], error) { return c.DescribeTopics(ctx, names) })
 			if err != nil {
 				return err
 			}
@@ -41,14 +41,14 @@ DescribeConfigs on the topic; without these rights it leaves them out. --as-of s
 				}
 				return t.Err != nil
 			})
-			return failed.report(cmd.OutOrStdout(), f.format, list, partitionTable(list))
+			return failed.report(cmd.OutOrStdout(), s.format, list, partitionTable(list))
 		},
 	}
 }
 
 // describeAsOf describes topics at the time of --as-of.
-func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
-	img, err := f.publicImage(cmd)
+func describeAsOf(s *Session, cmd *cobra.Command, names []string) error {
+	img, err := s.publicImage(cmd)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
 		failed.fix = missing.Fix
 		failed.add(name, errors.New(missing.Cause), "")
 	}
-	return failed.report(cmd.OutOrStdout(), f.format, list, partitionTable(list))
+	return failed.report(cmd.OutOrStdout(), s.format, list, partitionTable(list))
 }
 
 func partitionTable(list []inspect.Topic) output.Rows {

@@ -7,14 +7,14 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
-func (f *finder) topicList() *cobra.Command {
+func topicList(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List topics", Args: noArgs,
 		Long: `List the topics that you may describe. RF is the replication factor. SIZE is the size of one copy;
 -o wide adds the size of all replicas. Sizes need Describe on the cluster; without that right the
 command leaves them out.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			list, err := f.listTopics(cmd)
+			list, err := listTopics(s, cmd)
 			if err != nil {
 				return err
 			}
@@ -22,21 +22,21 @@ command leaves them out.`,
 				Head: []string{"name", "id", "partitions", "rf", "under-replicated", "leaderless", "size", "on disk"},
 				Wide: []string{"id", "on disk"},
 			}
-			for _, s := range list {
-				table.Add(s.Name, s.ID, s.Partitions, s.Replicas, s.UnderReplicated, s.Leaderless, knownSize(s.SizeBytes), knownSize(s.DiskBytes))
+			for _, topic := range list {
+				table.Add(topic.Name, topic.ID, topic.Partitions, topic.Replicas, topic.UnderReplicated, topic.Leaderless, knownSize(topic.SizeBytes), knownSize(topic.DiskBytes))
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, withoutEmpty(table, "size"))
+			return output.Print(cmd.OutOrStdout(), s.format, list, withoutEmpty(table, "size"))
 		},
 	}
 }
 
-func (f *finder) listTopics(cmd *cobra.Command) ([]inspect.ListedTopic, error) {
-	if f.asOf == "" {
-		ctx, cancel := f.withTimeout(cmd)
+func listTopics(s *Session, cmd *cobra.Command) ([]inspect.ListedTopic, error) {
+	if s.asOf == "" {
+		ctx, cancel := s.withTimeout(cmd)
 		defer cancel()
-		return readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTopic], error) { return c.Topics(ctx) })
+		return readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTopic], error) { return c.Topics(ctx) })
 	}
-	img, err := f.publicImage(cmd)
+	img, err := s.publicImage(cmd)
 	if err != nil {
 		return nil, err
 	}

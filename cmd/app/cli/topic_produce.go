@@ -37,7 +37,7 @@ type produceFlags struct {
 	keepPartition    bool
 }
 
-func (f *finder) topicProduce() *cobra.Command {
+func topicProduce(s *Session) *cobra.Command {
 	var p produceFlags
 	cmd := &cobra.Command{
 		Use: "produce NAME", Short: "Write records from standard input to a topic", Long: produceHelp, Args: oneArg,
@@ -54,8 +54,8 @@ func (f *finder) topicProduce() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return f.withStream(cmd, args[0], p.options.Patience, func(ctx context.Context, topic *records.Topic) error {
-				return f.produce(ctx, cmd, topic, source, p.options)
+			return withStream(s, cmd, args[0], p.options.Patience, func(ctx context.Context, topic *records.Topic) error {
+				return produceRecords(ctx, s, cmd, topic, source, p.options)
 			})
 		},
 	}
@@ -107,17 +107,17 @@ func (p *produceFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// produce prints one row for each partition at the end. Typed records also get their offset at once.
-func (f *finder) produce(ctx context.Context, cmd *cobra.Command, topic *records.Topic, source pipe.Source, options pipe.ProduceOptions) error {
+// produceRecords prints one row for each partition at the end. Typed records also get their offset at once.
+func produceRecords(ctx context.Context, s *Session, cmd *cobra.Command, topic *records.Topic, source pipe.Source, options pipe.ProduceOptions) error {
 	if options.Partition >= 0 {
 		if _, err := topic.Select([]int32{options.Partition}); err != nil {
 			return err
 		}
 	}
 	if isTerminal(cmd.InOrStdin()) {
-		fmt.Fprintln(f.stderr, "Type the records, and end with Ctrl-D.")
+		fmt.Fprintln(s.stderr, "Type the records, and end with Ctrl-D.")
 		options.Acknowledged = func(partition int32, offset int64) {
-			fmt.Fprintf(f.stderr, "written to %s at offset %d\n", topic.PartitionName(partition), offset)
+			fmt.Fprintf(s.stderr, "written to %s at offset %d\n", topic.PartitionName(partition), offset)
 		}
 	}
 	written, err := pipe.Produce(ctx, topic, source, options)
@@ -128,5 +128,5 @@ func (f *finder) produce(ctx context.Context, cmd *cobra.Command, topic *records
 	for _, w := range written {
 		table.Add(w.Topic, w.Partition, w.Records, w.FirstOffset, w.LastOffset)
 	}
-	return cmp.Or(err, output.Print(cmd.OutOrStdout(), f.format, written, table))
+	return cmp.Or(err, output.Print(cmd.OutOrStdout(), s.format, written, table))
 }

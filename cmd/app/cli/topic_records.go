@@ -40,16 +40,16 @@ func openRegistry(address string) (*schema.Registry, error) {
 
 // withStream calls do with a topic and a context that the first SIGINT or SIGTERM ends. A second signal kills the
 // process, which may be blocked in a write.
-func (f *finder) withStream(cmd *cobra.Command, name string, patience time.Duration, do func(context.Context, *records.Topic) error) error {
+func withStream(s *Session, cmd *cobra.Command, name string, patience time.Duration, do func(context.Context, *records.Topic) error) error {
 	if cmd.Flags().Changed("timeout") {
-		f.timeout = patience // otherwise a wrong address fails as soon as with other commands
+		s.timeout = patience // otherwise a wrong address fails as soon as with other commands
 	}
-	return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+	return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 		topic, err := records.Open(ctx, admin, name)
 		if err != nil {
 			return err
 		}
-		if f.dial != nil { // a test in a synctest bubble, which cannot receive signals
+		if s.dial != nil { // a test in a synctest bubble, which cannot receive signals
 			return do(cmd.Context(), topic)
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)

@@ -34,7 +34,7 @@ type trim struct {
 	id [16]byte
 }
 
-func (f *finder) topicTrim() *cobra.Command {
+func topicTrim(s *Session) *cobra.Command {
 	var t trim
 	cmd := &cobra.Command{
 		Use: "trim NAME --before OFFSET|TIME", Short: "Delete the oldest records of a topic", Args: oneArg,
@@ -49,20 +49,22 @@ may describe.`,
 		Example: "  skiff topic trim orders --before 24h --dry-run\n  skiff topic trim orders --partition 3 --before 1200",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t.topic = args[0]
-			spans, err := f.planTrim(cmd, &t)
+			spans, err := planTrim(s, cmd, &t)
 			if err != nil {
 				return err
 			}
 			var offsets int64
-			for _, s := range spans {
-				offsets += s.To - s.From
+			for _, span := range spans {
+				offsets += span.To - span.From
 			}
 			if offsets > 0 && !t.yes && !t.dryRun {
 				if err := confirm(cmd, fmt.Sprintf("delete the records at %d offsets of %s?", offsets, t.topic)); err != nil {
 					return err
 				}
 			}
-			return f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error { return f.trim(ctx, cmd, admin, t, spans) })
+			return s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+				return trimPartitions(ctx, s, cmd, admin, t, spans)
+			})
 		},
 	}
 	cmd.Flags().StringVar(&t.before, "before", "", "delete the records before `POSITION`: an offset, a time, a duration, -N or end")
@@ -72,7 +74,7 @@ may describe.`,
 }
 
 // planTrim returns the offsets to delete, and prints the warnings. Records that arrive during the prompt are kept.
-func (f *finder) planTrim(cmd *cobra.Command, t *trim) (spans []records.Span, _ error) {
+func planTrim(s *Session, cmd *cobra.Command, t *trim) (spans []records.Span, _ error) {
 	if t.before == "" {
 		return nil, exit.Usage("pass --before with an offset or a time", "missing --before")
 	}
@@ -84,7 +86,7 @@ func (f *finder) planTrim(cmd *cobra.Command, t *trim) (spans []records.Span, _ 
 	if at.Kind == records.AtTime && at.Value > now.UnixMilli() {
 		return nil, exit.Usage("pass --before end to delete all records", "--before %s is in the future: the current time is %s", t.before, human.Time(now))
 	}
-	err = f.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
+	err = s.withAdmin(cmd, func(ctx context.Context, admin *inspect.Admin) error {
 		topic, err := records.Open(ctx, admin, t.topic)
 		if err != nil {
 			return err
@@ -97,45 +99,45 @@ func (f *finder) planTrim(cmd *cobra.Command, t *trim) (spans []records.Span, _ 
 			return err
 		}
 		for _, warning := range topic.Unread(ctx, spans) {
-			fmt.Fprintln(f.stderr, "warning:", warning)
+			fmt.Fprintln(s.stderr, "warning:", warning)
 		}
 		return nil
 	})
 	return spans, err
 }
 
-func (f *finder) trim(ctx context.Context, cmd *cobra.Command, admin *inspect.Admin, t trim, spans []records.Span) (err error) {
+func trimPartitions(ctx context.Context, s *Session, cmd *cobra.Command, admin *inspect.Admin, t trim, spans []records.Span) (err error) {
 	var deleted kadm.DeleteRecordsResponses
 	if len(spans) == 0 {
-		fmt.Fprintf(f.stderr, "topic %s has no records before %s\n", t.topic, t.before)
+		fmt.Fprintf(s.stderr, "topic %s has no records before %s\n", t.topic, t.before)
 	} else if t.dryRun {
-		fmt.Fprintln(f.stderr, "nothing was changed")
+		fmt.Fprintln(s.stderr, "nothing was changed")
 	} else {
 		if err := t.checkSameTopic(ctx, admin); err != nil {
 			return err
 		}
 		offsets := kadm.Offsets{}
-		for _, s := range spans {
-			offsets.AddOffset(t.topic, s.Partition, s.To, -1)
+		for _, span := range spans {
+			offsets.AddOffset(t.topic, span.Partition, span.To, -1)
 		}
 		deleted, err = admin.DeleteRecords(ctx, offsets)
 	}
 	done := []trimmed{}
 	var failed failures
 	table := output.Rows{Head: []string{"topic", "partition", "start before", "start after", "deleted offsets"}}
-	for _, s := range spans {
-		result, responded := deleted.Lookup(t.topic, s.Partition)
+	for _, span := range spans {
+		result, responded := deleted.Lookup(t.topic, span.Partition)
 		if !t.dryRun && !responded {
 			result.Err = cmp.Or[error](err, kerr.UnknownTopicOrPartition)
 		}
 		if result.Err != nil {
-			failed.add(partitionText(t.topic, s.Partition), result.Err, "")
+			failed.add(partitionText(t.topic, span.Partition), result.Err, "")
 			continue
 		}
-		done = append(done, trimmed{t.topic, s.Partition, s.From, s.To})
-		table.Add(t.topic, s.Partition, s.From, s.To, s.To-s.From)
+		done = append(done, trimmed{t.topic, span.Partition, span.From, span.To})
+		table.Add(t.topic, span.Partition, span.From, span.To, span.To-span.From)
 	}
-	return failed.report(cmd.OutOrStdout(), f.format, done, table)
+	return failed.report(cmd.OutOrStdout(), s.format, done, table)
 }
 
 // checkSameTopic is needed because DeleteRecords has only the name, and the prompt can stay open for hours.

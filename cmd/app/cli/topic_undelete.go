@@ -45,13 +45,13 @@ type undeleted struct {
 
 // undeleting holds the flags of `skiff topic undelete`.
 type undeleting struct {
-	f            *finder
+	session      *Session
 	id, name     string
 	list, dryRun bool
 }
 
-func (f *finder) topicUndelete() *cobra.Command {
-	u := &undeleting{f: f}
+func topicUndelete(s *Session) *cobra.Command {
+	u := &undeleting{session: s}
 	cmd := &cobra.Command{
 		Use:   "undelete NAME | undelete --id ID [--name NEW] | undelete --list",
 		Short: "Recover a deleted topic from the data that brokers still have",
@@ -66,9 +66,9 @@ Use --id if the name is unknown, or if several deleted topics had the same name.
 			"  skiff topic undelete --id q83vEjRWeJASNFZ4kBI0Vg --name orders-rescued --controllers c1:9093",
 		Args: u.parseArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			c, _, err := f.quorum(ctx)
+			c, _, err := s.quorum(ctx)
 			if err != nil {
 				return err
 			}
@@ -133,7 +133,7 @@ func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *clien
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: brokers %v have not reported their replicas, so the list may be incomplete\n", missing)
 	}
 	printWarnings(cmd.ErrOrStderr(), omittedStrays(resp))
-	return output.Print(cmd.OutOrStdout(), u.f.format, list, table)
+	return output.Print(cmd.OutOrStdout(), u.session.format, list, table)
 }
 
 // omittedStrays returns a warning if the controller has shortened the list.
@@ -194,7 +194,7 @@ func (u *undeleting) undelete(ctx context.Context, cmd *cobra.Command, c *client
 	}
 	table := output.Rows{Head: []string{"topic", "id", "partitions", "empty"}, Below: []string{"empty"}}
 	table.Add(value.Name, value.ID, value.Partitions, len(value.Empty))
-	return output.Print(cmd.OutOrStdout(), u.f.format, value, table)
+	return output.Print(cmd.OutOrStdout(), u.session.format, value, table)
 }
 
 // warnings lists the parts of the topic that cannot be recovered.

@@ -14,20 +14,20 @@ import (
 // txnCommand shows and repairs transactions over the Kafka protocol.
 func txnCommand() *cobra.Command {
 	cmd := parentCommand("txn", "List and describe transactions, and end hanging ones")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.txnList(), f.txnDescribe(), f.txnHanging(), f.txnResolve(false), f.txnResolve(true))
+	s := newSession(cmd)
+	cmd.AddCommand(txnList(s), txnDescribe(s), txnHanging(s), txnResolve(s, false), txnResolve(s, true))
 	return cmd
 }
 
-func (f *finder) txnList() *cobra.Command {
+func txnList(s *Session) *cobra.Command {
 	var states []string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List transactional ids", Args: noArgs,
 		Example: "  skiff txn list --state Ongoing",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTransaction], error) {
+			list, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTransaction], error) {
 				return c.Transactions(ctx, states)
 			})
 			if err != nil {
@@ -37,7 +37,7 @@ func (f *finder) txnList() *cobra.Command {
 			for _, t := range list {
 				table.Add(t.TransactionalID, t.State, t.ProducerID, t.Coordinator)
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			return output.Print(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil,
@@ -45,14 +45,14 @@ func (f *finder) txnList() *cobra.Command {
 	return cmd
 }
 
-func (f *finder) txnDescribe() *cobra.Command {
+func txnDescribe(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "describe ID...", Short: "Show the producer, state and partitions of transactional ids", Args: atLeastOneArg,
 		Example: "  skiff txn describe billing-1",
 		RunE: func(cmd *cobra.Command, ids []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			all, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.Transaction], error) {
+			all, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.Transaction], error) {
 				return c.DescribeTransactions(ctx, nil, ids)
 			})
 			if err != nil {
@@ -77,14 +77,14 @@ func (f *finder) txnDescribe() *cobra.Command {
 				table.Add(t.TransactionalID, t.State, t.ProducerID, t.ProducerEpoch, t.Timeout(), started,
 					t.Coordinator, strings.Join(t.Partitions, " "))
 			}
-			return failed.report(cmd.OutOrStdout(), f.format, list, table)
+			return failed.report(cmd.OutOrStdout(), s.format, list, table)
 		},
 	}
 }
 
 func timestampText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
-func (f *finder) txnHanging() *cobra.Command {
+func txnHanging(s *Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "hanging [TOPIC...]", Short: "Find transactions that no coordinator will end", Args: nonEmptyArgs,
 		Long: `Find transactions that are open in a partition, although their coordinator does not have them. Consumers with
@@ -94,15 +94,15 @@ The command searches all topics by default. It needs Read on them, and Describe 
 transactional ids.`,
 		Example: "  skiff txn hanging\n  skiff txn hanging orders __consumer_offsets",
 		RunE: func(cmd *cobra.Command, topics []string) error {
-			ctx, cancel := f.withTimeout(cmd)
+			ctx, cancel := s.withTimeout(cmd)
 			defer cancel()
-			list, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[[]inspect.OpenTransaction], error) {
+			list, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.OpenTransaction], error) {
 				return c.HangingTransactions(ctx, topics)
 			})
 			if err != nil {
 				return err
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, openTransactionTable("partition", list...))
+			return output.Print(cmd.OutOrStdout(), s.format, list, openTransactionTable("partition", list...))
 		},
 	}
 }

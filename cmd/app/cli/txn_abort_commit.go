@@ -11,7 +11,7 @@ import (
 )
 
 // txnResolve returns `txn commit` or `txn abort`.
-func (f *finder) txnResolve(commit bool) *cobra.Command {
+func txnResolve(s *Session, commit bool) *cobra.Command {
 	verb, title, done, effect := "abort", "Abort", "aborted", "Consumers with read_committed then skip its records."
 	if commit {
 		verb, title, done, effect = "commit", "Commit", "committed", "Consumers with read_committed then read its records."
@@ -37,7 +37,7 @@ on the cluster.`,
 					return err
 				}
 			}
-			return f.resolveTransaction(cmd, how, done)
+			return resolveTransaction(s, cmd, how, done)
 		},
 	}
 	cmd.Flags().Int64Var(&how.StartOffset, "start-offset", 0, "`OFFSET` of the transaction's first record in the partition (required)")
@@ -45,10 +45,10 @@ on the cluster.`,
 	return dryRunFlag(cmd, &how.DryRun)
 }
 
-func (f *finder) resolveTransaction(cmd *cobra.Command, how inspect.Resolution, done string) error {
-	ctx, cancel := f.withTimeout(cmd)
+func resolveTransaction(s *Session, cmd *cobra.Command, how inspect.Resolution, done string) error {
+	ctx, cancel := s.withTimeout(cmd)
 	defer cancel()
-	t, err := readCluster(f, func(c *inspect.Cluster) (inspect.Result[inspect.OpenTransaction], error) {
+	t, err := readCluster(s, func(c *inspect.Cluster) (inspect.Result[inspect.OpenTransaction], error) {
 		return c.ResolveTransaction(ctx, how)
 	})
 	if err != nil {
@@ -58,5 +58,5 @@ func (f *finder) resolveTransaction(cmd *cobra.Command, how inspect.Resolution, 
 		done = "would be " + done
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 	}
-	return output.Print(cmd.OutOrStdout(), f.format, t, openTransactionTable(done+" in", t))
+	return output.Print(cmd.OutOrStdout(), s.format, t, openTransactionTable(done+" in", t))
 }

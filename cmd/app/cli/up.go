@@ -43,7 +43,7 @@ output has its address.`,
 			}
 			o.Executable = executable
 			o.Init = func(ctx context.Context, nodes []localcluster.Spec) error {
-				return localFinder(o.Data, o.Wait).initialise(ctx, nodes, level)
+				return initialise(ctx, localSession(o.Data, o.Wait), nodes, level)
 			}
 			o.Stdout, o.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			if o.Data == "" {
@@ -98,15 +98,15 @@ func addUpFlags(f *pflag.FlagSet, o *localcluster.Options) {
 }
 
 // initialise initialises the quorum of a local cluster. In a secure cluster it also sets the super user's password.
-func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec, level int32) error {
+func initialise(ctx context.Context, s *Session, nodes []localcluster.Spec, level int32) error {
 	voters := make([]bootstrap.Voter, 0, len(nodes))
-	for _, s := range nodes {
-		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
+	for _, node := range nodes {
+		voters = append(voters, bootstrap.Voter{NodeID: node.ID, Address: node.Address()})
 	}
-	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{NewCluster: true, Level: level}); err != nil || f.localCredentials() == "" {
+	if _, err := initQuorum(ctx, s, voters, bootstrap.Options{NewCluster: true, Level: level}); err != nil || s.localCredentials() == "" {
 		return err
 	}
-	password, err := localcluster.Secrets(f.data).Password()
+	password, err := localcluster.Secrets(s.data).Password()
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec, leve
 	if err != nil {
 		return err
 	}
-	c, _, err := f.quorum(ctx)
+	c, _, err := s.quorum(ctx)
 	if err != nil {
 		return err
 	}

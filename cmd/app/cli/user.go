@@ -14,8 +14,8 @@ import (
 
 func userCommand() *cobra.Command {
 	cmd := parentCommand("user", "Manage the users that log in with SASL/SCRAM")
-	f := addFinder(cmd)
-	cmd.AddCommand(f.userSet(), f.userList(), f.userDelete())
+	s := newSession(cmd)
+	cmd.AddCommand(userSet(s), userList(s), userDelete(s))
 	return cmd
 }
 

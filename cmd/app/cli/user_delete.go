@@ -9,12 +9,12 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-func (f *finder) userDelete() *cobra.Command {
+func userDelete(s *Session) *cobra.Command {
 	mechanism, dryRun := bothMechanisms, false
 	cmd := &cobra.Command{
 		Use: "delete USER", Aliases: []string{"remove"}, Short: "Delete a user's password; the user's ACLs and delegation tokens remain", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.mutateSecurity(cmd, dryRun, "delete SCRAM credentials", func(ctx context.Context, c securityClient) (outcome, error) {
+			return s.mutateSecurity(cmd, dryRun, "delete SCRAM credentials", func(ctx context.Context, c securityClient) (outcome, error) {
 				var requests []*controllerv1.AlterScramCredentialsRequest
 				for _, m := range mechanism.selected() {
 					requests = append(requests, &controllerv1.AlterScramCredentialsRequest{Deletions: []*controllerv1.ScramDeletion{{Name: args[0], Mechanism: int32(m)}}})

@@ -24,22 +24,22 @@ var listScram = query[*controllerv1.ListScramCredentialsRequest, *controllerv1.L
 	"list SCRAM credentials", (*client.Client).ListScramCredentials, controller.ListScramCredentials,
 }
 
-func (f *finder) userList() *cobra.Command {
-	return f.asOfFlag(&cobra.Command{
+func userList(s *Session) *cobra.Command {
+	return s.asOfFlag(&cobra.Command{
 		Use: "list [USER...]", Aliases: []string{"describe"}, Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			resp, err := listScram.runAnywhere(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: requestContext("ListScramCredentials"), Names: args}, viaBroker.ListScramCredentials)
+			resp, err := listScram.runAnywhere(s, cmd, &controllerv1.ListScramCredentialsRequest{Context: requestContext("ListScramCredentials"), Names: args}, viaBroker.ListScramCredentials)
 			if err != nil {
 				return err
 			}
 			list := []listedScram{}
 			table := output.Rows{Head: []string{"user", "mechanism", "iterations"}}
-			for _, s := range resp.GetCredentials() {
-				l := listedScram{User: s.GetName(), Mechanism: fsm.ScramMechanism(s.GetMechanism()).String(), Iterations: s.GetIterations()}
+			for _, shown := range resp.GetCredentials() {
+				l := listedScram{User: shown.GetName(), Mechanism: fsm.ScramMechanism(shown.GetMechanism()).String(), Iterations: shown.GetIterations()}
 				list = append(list, l)
 				table.Add(l.User, l.Mechanism, l.Iterations)
 			}
-			if err := output.Print(cmd.OutOrStdout(), f.format, list, table); err != nil {
+			if err := output.Print(cmd.OutOrStdout(), s.format, list, table); err != nil {
 				return err
 			}
 			for _, name := range args {

@@ -64,7 +64,7 @@ func readPassword(r io.Reader) (string, error) {
 	return line, nil
 }
 
-func (f *finder) userSet() *cobra.Command {
+func userSet(s *Session) *cobra.Command {
 	mechanism, iterations, dryRun := bothMechanisms, int32(scramIterations), false
 	cmd := &cobra.Command{
 		Use: "set USER", Aliases: []string{"create", "add", "alter"}, Short: "Create a user or change a password, which is read from standard input", Args: oneArg,
@@ -82,7 +82,7 @@ func (f *finder) userSet() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return f.mutateSecurity(cmd, dryRun, "set the password", func(ctx context.Context, c securityClient) (outcome, error) {
+			return s.mutateSecurity(cmd, dryRun, "set the password", func(ctx context.Context, c securityClient) (outcome, error) {
 				return alterScram(ctx, c, requests, dryRun)
 			})
 		},

@@ -64,9 +64,15 @@ const omitWitnessFix = "omit this witness or use another one; nothing was change
 // askBrokerTimeout exceeds the 2 s for which a broker waits for an unreachable quorum node.
 const askBrokerTimeout = 4 * time.Second
 
+func brokerAsker(s *Session) bootstrap.AskBroker {
+	return func(ctx context.Context, clusterID string, b *fsm.Broker) (int32, error) {
+		return askBroker(ctx, s, clusterID, b)
+	}
+}
+
 // askBroker implements bootstrap.AskBroker. It tries each listener that has the protocol of the credentials.
-func (f *finder) askBroker(ctx context.Context, clusterID string, b *fsm.Broker) (int32, error) {
-	cfg, err := f.clientConfig()
+func askBroker(ctx context.Context, s *Session, clusterID string, b *fsm.Broker) (int32, error) {
+	cfg, err := s.clientConfig()
 	if err != nil {
 		return -1, err
 	}
