@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/data"
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/console"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/schema"
@@ -26,7 +28,7 @@ const consoleGCPercent = 50
 
 func consoleCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "console", Short: "Show the cluster in a browser, as it is and as it was", Args: noArgs,
+		Use: "console", Short: "Show the cluster in a browser, as it is and as it was", Args: session.NoArgs,
 		Long: `Serve web pages that show the cluster, every metadata change with its cause, and the state at any
 earlier moment. The console changes nothing; it shows the command for each change. It runs until
 SIGINT or SIGTERM, and also starts while the cluster is down.
@@ -42,24 +44,24 @@ logged in. See docs/operate/security.md.`,
 		Example: "  skiff console\n  skiff console --controllers c1:9093,c2:9093,c3:9093 --listen 127.0.0.1:8080\n" +
 			"  skiff console --listen :9600 --auth-sasl SCRAM-SHA-512 --tls-cert tls.crt --tls-key tls.key",
 	}
-	s := newSession(cmd)
-	s.clientID = inspect.DoctorClientID
+	s := session.New(cmd)
+	s.ClientID = inspect.DoctorClientID
 	cmd.PersistentFlags().Lookup("timeout").Usage = "time limit for each call to the cluster"
 	address := cmd.Flags().String("listen", cmp.Or(os.Getenv("SKIFF_CONSOLE_LISTEN"), "127.0.0.1:9600"), "serve the pages on this `host:port`; port 0 chooses a free one (env SKIFF_CONSOLE_LISTEN)")
 	inherited := cmd.Flags().Uint("listen-fd", 0, "serve on this inherited socket, for skiff up")
 	cmd.Flags().Lookup("listen-fd").Hidden = true
 	access := addConsoleAccess(cmd.Flags())
 	var registryAddress string
-	registryFlag(cmd, &registryAddress)
+	data.RegistryFlag(cmd, &registryAddress)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		registry, err := openRegistry(registryAddress)
+		registry, err := data.OpenRegistry(registryAddress)
 		if err != nil {
 			return err
 		}
-		ctx, _, stop := untilSignal(cmd.Context())
+		ctx, _, stop := session.UntilSignal(cmd.Context())
 		defer stop()
 		noQuorum := findQuorum(ctx, s)
-		cluster, err := s.openCluster()
+		cluster, err := s.OpenCluster()
 		if err != nil {
 			return err
 		}
@@ -85,12 +87,12 @@ logged in. See docs/operate/security.md.`,
 	return cmd
 }
 
-func newConsole(s *Session, cluster *inspect.Cluster, registry *schema.Registry) *console.Console {
-	return console.New(console.Config{Cluster: cluster, Name: s.clusterName(), Aim: aimAt(s.clusterFlags()), Timeout: s.timeout, Registry: registry})
+func newConsole(s *session.Session, cluster *inspect.Cluster, registry *schema.Registry) *console.Console {
+	return console.New(console.Config{Cluster: cluster, Name: s.ClusterName(), Aim: aimAt(s.ClusterFlags()), Timeout: s.Timeout, Registry: registry})
 }
 
 // serveUntilQuorum serves a console that has only brokers. When it finds the quorum, a complete console takes over the address.
-func serveUntilQuorum(ctx context.Context, s *Session, brokers *inspect.Cluster, registry *schema.Registry, listener net.Listener, access console.Access) error {
+func serveUntilQuorum(ctx context.Context, s *session.Session, brokers *inspect.Cluster, registry *schema.Registry, listener net.Listener, access console.Access) error {
 	first, served := newConsole(s, brokers, registry), make(chan error, 1)
 	searching, stop := context.WithCancel(ctx)
 	go func() {
@@ -103,8 +105,8 @@ func serveUntilQuorum(ctx context.Context, s *Session, brokers *inspect.Cluster,
 		return err
 	}
 	brokers.Close()
-	access.Logger.Info("found the quorum", "controllers", strings.Join(s.found, ","))
-	cluster, err := s.openCluster()
+	access.Logger.Info("found the quorum", "controllers", strings.Join(s.Found, ","))
+	cluster, err := s.OpenCluster()
 	if err != nil {
 		return err
 	}
@@ -123,17 +125,17 @@ const (
 	findQuorumPause = 10 * time.Second
 )
 
-// findQuorum is like needQuorum, but lets the console move on to a new cluster at the same addresses.
-func findQuorum(ctx context.Context, s *Session) error {
+// findQuorum is like NeedQuorum, but lets the console move on to a new cluster at the same addresses.
+func findQuorum(ctx context.Context, s *session.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, findQuorumTimeout)
 	defer cancel()
-	err := s.needQuorum(ctx)
-	s.clusterID = ""
+	err := s.NeedQuorum(ctx)
+	s.ClusterID = ""
 	return err
 }
 
 // awaitQuorum repeats findQuorum. It returns false if ctx ends first.
-func awaitQuorum(ctx context.Context, s *Session) bool {
+func awaitQuorum(ctx context.Context, s *session.Session) bool {
 	for sleep.For(ctx, findQuorumPause) {
 		if findQuorum(ctx, s) == nil {
 			return true

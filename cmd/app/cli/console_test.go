@@ -40,8 +40,8 @@ func TestConsoleFindsTheQuorumOfBrokersThatStartLater(t *testing.T) {
 			t.Fatal("the search has ended while the broker was down")
 		}
 		c.Start(c.Brokers[0])
-		if !<-found || len(s.found) != 1 {
-			t.Errorf("got the controllers %q, want one", s.found)
+		if !<-found || len(s.Found) != 1 {
+			t.Errorf("got the controllers %q, want one", s.Found)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,22 +12,32 @@ import (
 // A command that makes its own client would ignore --command-config, and fail only on a secured cluster.
 func TestCommandsDialInOnePlace(t *testing.T) {
 	ownClient := regexp.MustCompile(`client\.New\(|grpc\.NewClient\(|kgo\.SeedBrokers\(`)
-	paths, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, path := range paths {
+	for _, path := range commandSources(t) {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		switch text := string(data); {
-		case strings.HasSuffix(path, "_test.go"):
-		case ownClient.MatchString(text) != (path == "credentials.go"):
-			t.Errorf("%s: credentials.go must make all clients; use dialQuorum or withAdmin", path)
-		case strings.Contains(text, "bootstrap.Options") && !strings.Contains(text, ".quorumTLS()") && !strings.Contains(text, ".initQuorum(") &&
-			!strings.Contains(text, ".bootstrapOptions("):
-			t.Errorf("%s: set bootstrap.Options.TLS from quorumTLS", path)
+		case ownClient.MatchString(text) != (path == "session/credentials.go"):
+			t.Errorf("%s: credentials.go must make all clients; use Session.DialQuorum or WithAdmin", path)
+		case strings.Contains(text, "bootstrap.Options") && !strings.Contains(text, ".QuorumTLS()") && !strings.Contains(text, "Init(ctx, s,") &&
+			!strings.Contains(text, "bootstrapOptions("):
+			t.Errorf("%s: set bootstrap.Options.TLS from Session.QuorumTLS", path)
 		}
 	}
+}
+
+// commandSources returns the files of this package and its sub-packages, without the tests.
+func commandSources(t *testing.T) (paths []string) {
+	t.Helper()
+	err := filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
+			paths = append(paths, path)
+		}
+		return err
+	})
+	if err != nil || len(paths) < 100 {
+		t.Fatalf("found %d files, want at least 100: %v", len(paths), err)
+	}
+	return paths
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/image/kubernetes"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
@@ -21,7 +22,7 @@ import (
 
 // kubernetesCommand is hidden, because its flags change together with the chart.
 func kubernetesCommand() *cobra.Command {
-	cmd := parentCommand("kubernetes", "Run a step of the Helm chart")
+	cmd := session.ParentCommand("kubernetes", "Run a step of the Helm chart")
 	cmd.Hidden = true
 	cmd.AddCommand(kubernetesPrepare(), kubernetesMaintain(), kubernetesRack())
 	return cmd
@@ -79,7 +80,7 @@ func kubernetesRack() *cobra.Command {
 // SKIFF_CONTROLLERS and SKIFF_COMMAND_CONFIG.
 func releaseCommand(use, short string, run func(context.Context, *kubernetes.Release) error) *cobra.Command {
 	r := &kubernetes.Release{}
-	cmd := &cobra.Command{Use: use, Short: short, Args: noArgs}
+	cmd := &cobra.Command{Use: use, Short: short, Args: session.NoArgs}
 	flags := cmd.Flags()
 	flags.StringVar(&r.Name, "name", "", "`PREFIX` of the names of all objects")
 	flags.StringVar(&r.Domain, "domain", "", "DNS `DOMAIN` of the Services")
@@ -106,9 +107,9 @@ func releaseCommand(use, short string, run func(context.Context, *kubernetes.Rel
 			root.SetErr(output.ProgressOf(cmd.ErrOrStderr()))
 			return root.ExecuteContext(ctx)
 		}
-		s := newSession(&cobra.Command{})
+		s := session.New(&cobra.Command{})
 		r.ClusterID = func(ctx context.Context) (string, error) { return runningClusterID(ctx, s) }
-		ctx, _, stop := untilSignal(cmd.Context())
+		ctx, _, stop := session.UntilSignal(cmd.Context())
 		defer stop()
 		return run(ctx, r)
 	}
@@ -116,10 +117,10 @@ func releaseCommand(use, short string, run func(context.Context, *kubernetes.Rel
 }
 
 // runningClusterID returns the cluster id of the active controller.
-func runningClusterID(ctx context.Context, s *Session) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+func runningClusterID(ctx context.Context, s *session.Session) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	c, _, err := s.anyQuorum()
+	c, _, err := s.AnyQuorum()
 	if err != nil {
 		return "", err
 	}

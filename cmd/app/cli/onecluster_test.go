@@ -60,12 +60,12 @@ func TestClusterThatRespondsLateIsNeverUsed(t *testing.T) {
 		other.Net.Delay("c1", "tool", 2*slowNodeGrace)
 		s := mistypedTool(own, other).session()
 		for range 2 { // a command may make several clients
-			c, _, err := s.quorum(t.Context())
+			c, _, err := s.Quorum(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			own.Stop()
-			ctx, cancel := context.WithTimeout(t.Context(), s.timeout)
+			ctx, cancel := context.WithTimeout(t.Context(), s.Timeout)
 			_, err = c.ActiveStatus(ctx)
 			if cancel(); err == nil {
 				t.Error("the client has used the other cluster")
@@ -97,7 +97,7 @@ func TestMissingNodesBarelyDelayACommand(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		check := func(what string, limit time.Duration) {
 			start := time.Now()
-			tool, _, err := toolOf(c).session().quorum(t.Context())
+			tool, _, err := toolOf(c).session().Quorum(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}

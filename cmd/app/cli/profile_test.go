@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/profile"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -76,11 +77,11 @@ func choose(t *testing.T, args string) string {
 	t.Helper()
 	var out strings.Builder
 	cmd := &cobra.Command{Use: "list", SilenceUsage: true}
-	s := newSession(cmd)
+	s := session.New(cmd)
 	cmd.Flags().String("voters", "", "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		found, err := s.find()
-		fmt.Fprintln(&out, slices.Concat(found.controllers, found.brokers), filepath.Base(cmp.Or(s.commandConfig, "plaintext")))
+		found, err := s.Find()
+		fmt.Fprintln(&out, slices.Concat(found.Controllers, found.Brokers), filepath.Base(cmp.Or(s.CommandConfig, "plaintext")))
 		return err
 	}
 	cmd.SetArgs(append([]string{}, strings.Fields(args)...))

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/internal/pagetest"
 )
 
@@ -30,7 +31,7 @@ func TestReferenceOfCommands(t *testing.T) {
 		t.Setenv(name, "") // each changes a default
 	}
 	shared := &cobra.Command{}
-	newSession(shared)
+	session.New(shared)
 	r := reference{shared: shared.PersistentFlags()}
 	root := Command()
 	index, details := "", ""

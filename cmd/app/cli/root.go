@@ -1,6 +1,9 @@
-// Package cli implements the skiff command line. Each command is in a file named after it: `skiff topic create` is
-// in topic_create.go, and topic.go holds what the topic commands share. Commands that differ only in one word share a
-// file, as in quota_set_unset.go.
+// Package cli assembles the skiff command line from its sub-packages, which are cut by noun. Each imports only those
+// after it: run, diagnose, brokers, restore, voters, data, security, profiles, session.
+//
+// A command is a function that takes the session, in a file named after it: `skiff topic create` is in
+// data/topic_create.go, and data/topic.go holds what the topic commands share. Commands that differ only in one word
+// share a file, as in security/quota_set_unset.go.
 //
 // Results go to stdout in the format selected by -o. Errors go to stderr, as one line for the cause and one for the
 // fix. Commands return a [exit.Error] to set the exit code.
@@ -12,6 +15,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/brokers"
+	"github.com/skiffmq/skiff/cmd/app/cli/data"
+	"github.com/skiffmq/skiff/cmd/app/cli/diagnose"
+	"github.com/skiffmq/skiff/cmd/app/cli/profiles"
+	"github.com/skiffmq/skiff/cmd/app/cli/restore"
+	"github.com/skiffmq/skiff/cmd/app/cli/run"
+	"github.com/skiffmq/skiff/cmd/app/cli/security"
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
@@ -32,17 +43,26 @@ func Main(args []string, stdout, stderr io.Writer) int {
 
 // Command returns the whole tree of commands.
 func Command() *cobra.Command {
-	root := parentCommand("skiff", "A Kafka-compatible cluster with its own Raft quorum")
+	root := session.ParentCommand("skiff", "A Kafka-compatible cluster with its own Raft quorum")
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
-	addHelpGroup(root, "Run a cluster:", append(daemons(), upCommand(), nodeCommand(), containerCommand(), kubernetesCommand())...)
-	addHelpGroup(root, "Use a cluster:", consoleCommand(), topicCommand(), groupCommand(), txnCommand(), configCommand(), quotaCommand())
-	addHelpGroup(root, "Secure a cluster:", pkiCommand(), userCommand(), aclCommand(), tokenCommand(), securityCommand())
-	addHelpGroup(root, "Diagnose problems:", doctorCommand(), explainCommand(), historyCommand(), healthCommand(), debugCommand(), logCommand(), versionCommand())
-	addHelpGroup(root, "Maintain and repair:", quorumCommand(), brokerCommand(), snapshotCommand(), balanceCommand(), reassignCommand(), electCommand(), featureCommand())
-	addHelpGroup(root, toolGroup, profileCommand())
+	addHelpGroup(root, "Run a cluster:",
+		append(daemons(), run.UpCommand(), run.NodeCommand(), run.ContainerCommand(), kubernetesCommand())...)
+	addHelpGroup(root, "Use a cluster:",
+		consoleCommand(), data.TopicCommand(), data.GroupCommand(), data.TxnCommand(),
+		configCommand(), security.QuotaCommand())
+	addHelpGroup(root, "Secure a cluster:",
+		security.PKICommand(), security.UserCommand(), security.ACLCommand(), security.TokenCommand(),
+		security.Command())
+	addHelpGroup(root, "Diagnose problems:",
+		diagnose.DoctorCommand(), diagnose.ExplainCommand(), diagnose.HistoryCommand(), run.HealthCommand(),
+		diagnose.DebugCommand(), restore.LogCommand(), versionCommand())
+	addHelpGroup(root, "Maintain and repair:",
+		quorumCommand(), brokers.BrokerCommand(), restore.SnapshotCommand(), brokers.BalanceCommand(),
+		brokers.ReassignCommand(), brokers.ElectCommand(), brokers.FeatureCommand())
+	addHelpGroup(root, toolGroup, profiles.Command())
 	root.SetHelpCommandGroupID(toolGroup)
 	root.SetCompletionCommandGroupID(toolGroup)
 	refuseEmpty(root)

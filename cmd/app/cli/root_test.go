@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/cli/tooltest"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -21,7 +22,7 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	// The first use of signals starts a goroutine of the runtime. If a command did that in a bubble, the process would crash.
-	_, _, stop := untilSignal(context.Background())
+	_, _, stop := session.UntilSignal(context.Background())
 	stop()
 	m.Run()
 }

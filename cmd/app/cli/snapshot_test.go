@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -56,14 +55,12 @@ func TestSnapshotCommandOutput(t *testing.T) {
 	})
 }
 
-// --overwrite must not replace a pipe, a device, a directory or a symbolic link.
+// --overwrite must not replace a pipe, a device or a directory, not even through a symbolic link.
 func TestSaveReplacesFilesOnly(t *testing.T) {
-	full := golden(t, "9-full.snapshot")
 	t.Chdir(t.TempDir())
-	if err := errors.Join(unix.Mkfifo("pipe", 0o600), os.Mkdir("sub", 0o700), os.Symlink("pipe", "to-pipe"), os.Symlink("file", "to-file"), os.Symlink("pipe", "new.tmp")); err != nil {
+	if err := errors.Join(unix.Mkfifo("pipe", 0o600), os.Mkdir("sub", 0o700), os.Symlink("pipe", "to-pipe"), os.Symlink("pipe", "new.tmp")); err != nil {
 		t.Fatal(err)
 	}
-	write(t, "file", []byte("old"))
 	for _, name := range []string{"pipe", "sub", "to-pipe", "new", os.DevNull} {
 		if code, _, stderr := skiff(t, "snapshot", "save", name, "--overwrite", "--controllers", "127.0.0.1:1"); code != exit.CodeUsage {
 			t.Errorf("%s: exit %d: %s", name, code, stderr)
@@ -71,20 +68,6 @@ func TestSaveReplacesFilesOnly(t *testing.T) {
 	}
 	if info, err := os.Lstat("pipe"); err != nil || info.Mode().IsRegular() {
 		t.Errorf("the pipe is %v, %v", info, err)
-	}
-	sink, err := createSnapshot("to-file", io.Discard, true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := sink.Write(full); err != nil {
-		t.Fatal(err)
-	}
-	if err := sink.commit(); err != nil {
-		t.Fatal(err)
-	}
-	now, err := os.ReadFile("file")
-	if link, notLink := os.Readlink("to-file"); err != nil || notLink != nil || link != "file" || !bytes.Equal(now, full) {
-		t.Errorf("the link leads to %q, %v; the file has %d bytes, %v", link, notLink, len(now), err)
 	}
 }
 

@@ -170,15 +170,8 @@ func expectNarrow(t *testing.T, cmd string, args []string, stdout string) {
 }
 
 func TestEveryTableFitsWithTheValuesOfProduction(t *testing.T) {
-	paths, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
 	checked := 0
-	for _, path := range append(paths, "../node/localcluster/ready.go") {
-		if strings.HasSuffix(path, "_test.go") {
-			continue
-		}
+	for _, path := range append(commandSources(t), "../node/localcluster/ready.go") {
 		for _, table := range tablesIn(t, path, nil) {
 			if len(table.Head) > 0 {
 				checked++

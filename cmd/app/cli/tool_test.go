@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -54,7 +55,7 @@ func (k *tool) command(line string) *cobra.Command {
 			root.SetIn(cmd.InOrStdin())
 			root.SetOut(cmd.OutOrStdout())
 			root.SetErr(cmd.ErrOrStderr())
-			return root.ExecuteContext(WithDial(cmd.Context(), k.dial))
+			return root.ExecuteContext(session.WithDial(cmd.Context(), k.dial))
 		},
 	}
 }
@@ -74,8 +75,8 @@ func (k *tool) output(t *testing.T, line string) string {
 }
 
 // session returns a session with the tool's addresses.
-func (k *tool) session() *Session {
-	return &Session{dial: k.dial, controllers: k.controllers, bootstrap: k.bootstrap, timeout: 10 * time.Second}
+func (k *tool) session() *session.Session {
+	return &session.Session{Dial: k.dial, Controllers: k.controllers, Bootstrap: k.bootstrap, Timeout: 10 * time.Second}
 }
 
 // expectExit runs a command, and checks its exit code and that its output contains text. It returns the output.

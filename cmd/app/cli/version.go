@@ -3,6 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
@@ -10,7 +11,7 @@ import (
 func versionCommand() *cobra.Command {
 	format := output.Table
 	cmd := &cobra.Command{
-		Use: "version", Short: "Print the version and build information", Args: noArgs,
+		Use: "version", Short: "Print the version and build information", Args: session.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			info := daemon.ReadBuildInfo()
 			table := output.Rows{}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/app/cli"
+	"github.com/skiffmq/skiff/cmd/app/cli/security"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/internal/exit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -16,7 +16,7 @@ import (
 
 // acls is kafka-acls. `skiff acl` has the same options, so only the output is new.
 func (c *call) acls(ctx context.Context) error {
-	to, parse, selected := c.connectionFlags(), c.actions("add", "list", "remove"), cli.NewACLs(c.flags)
+	to, parse, selected := c.connectionFlags(), c.actions("add", "list", "remove"), security.NewACLs(c.flags)
 	force := c.flags.Bool("force", false, "confirm --remove")
 	action, err := parse()
 	if err != nil {

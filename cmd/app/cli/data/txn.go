@@ -1,0 +1,125 @@
+package data
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/app/cli/session"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
+)
+
+// TxnCommand shows and repairs transactions over the Kafka protocol.
+func TxnCommand() *cobra.Command {
+	cmd := session.ParentCommand("txn", "List and describe transactions, and end hanging ones")
+	s := session.New(cmd)
+	cmd.AddCommand(txnList(s), txnDescribe(s), txnHanging(s), txnResolve(s, false), txnResolve(s, true))
+	return cmd
+}
+
+func txnList(s *session.Session) *cobra.Command {
+	var states []string
+	cmd := &cobra.Command{
+		Use: "list", Short: "List transactional ids", Args: session.NoArgs,
+		Example: "  skiff txn list --state Ongoing",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, cancel := s.WithTimeout(cmd)
+			defer cancel()
+			list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTransaction], error) {
+				return c.Transactions(ctx, states)
+			})
+			if err != nil {
+				return err
+			}
+			table := output.Rows{Head: []string{"transactional id", "state", "producer id", "coordinator"}}
+			for _, t := range list {
+				table.Add(t.TransactionalID, t.State, t.ProducerID, t.Coordinator)
+			}
+			return output.Print(cmd.OutOrStdout(), s.Format, list, table)
+		},
+	}
+	cmd.Flags().StringSliceVar(&states, "state", nil,
+		"list only ids in these `STATES`, in any case: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort or Blocked")
+	return cmd
+}
+
+func txnDescribe(s *session.Session) *cobra.Command {
+	return &cobra.Command{
+		Use: "describe ID...", Short: "Show the producer, state and partitions of transactional ids", Args: session.AtLeastOneArg,
+		Example: "  skiff txn describe billing-1",
+		RunE: func(cmd *cobra.Command, ids []string) error {
+			ctx, cancel := s.WithTimeout(cmd)
+			defer cancel()
+			all, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.Transaction], error) {
+				return c.DescribeTransactions(ctx, nil, ids)
+			})
+			if err != nil {
+				return err
+			}
+			var failed session.Failures
+			list := []inspect.Transaction{}
+			table := output.Rows{
+				Head: []string{"transactional id", "state", "producer id", "epoch", "timeout", "started", "coordinator", "partitions"},
+				Wide: []string{"producer id", "epoch", "coordinator"},
+			}
+			for _, t := range all {
+				if t.Err != nil {
+					failed.Add(t.TransactionalID, t.Err, "")
+					continue
+				}
+				list = append(list, t)
+				started := "-"
+				if t.StartMs != nil {
+					started = timestampText(*t.StartMs)
+				}
+				table.Add(t.TransactionalID, t.State, t.ProducerID, t.ProducerEpoch, t.Timeout(), started,
+					t.Coordinator, strings.Join(t.Partitions, " "))
+			}
+			return failed.Report(cmd.OutOrStdout(), s.Format, list, table)
+		},
+	}
+}
+
+func timestampText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+
+func txnHanging(s *session.Session) *cobra.Command {
+	return &cobra.Command{
+		Use: "hanging [TOPIC...]", Short: "Find transactions that no coordinator will end", Args: session.NonEmptyArgs,
+		Long: `Find transactions that are open in a partition, although their coordinator does not have them. Consumers with
+read_committed and compaction stop at their first record. That happens only after records were lost, or after an undelete.
+
+The command searches all topics by default. It needs Read on them, and Describe on __transaction_state and on all
+transactional ids.`,
+		Example: "  skiff txn hanging\n  skiff txn hanging orders __consumer_offsets",
+		RunE: func(cmd *cobra.Command, topics []string) error {
+			ctx, cancel := s.WithTimeout(cmd)
+			defer cancel()
+			list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.OpenTransaction], error) {
+				return c.HangingTransactions(ctx, topics)
+			})
+			if err != nil {
+				return err
+			}
+			return output.Print(cmd.OutOrStdout(), s.Format, list, openTransactionTable("partition", list...))
+		},
+	}
+}
+
+// openTransactionTable names the first column after what happens to the transactions.
+func openTransactionTable(first string, list ...inspect.OpenTransaction) output.Rows {
+	table := output.Rows{
+		Head: []string{first, "start offset", "producer id", "epoch", "last write", "transactional id", "coordinator has"},
+		Wide: []string{"epoch", "last write"}, Spill: []string{"transactional id"},
+	}
+	for _, t := range list {
+		id, state := "-", "-"
+		if t.Owner != nil {
+			id, state = t.Owner.TransactionalID, fmt.Sprintf("%s, epoch %d", t.Owner.State, t.Owner.ProducerEpoch)
+		}
+		table.Add(t.PartitionName(), t.StartOffset, t.ProducerID, t.ProducerEpoch, timestampText(t.LastWriteMs), id, state)
+	}
+	return table
+}

@@ -1,0 +1,36 @@
+package restore
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+func TestConfirmNamesOnlyElectionsThatMayLoseRecords(t *testing.T) {
+	election := func(partition int32, late ...replicaReport) recoveryElection {
+		return recoveryElection{Topic: "t", Partition: partition, LogEndOffset: 10, Missing: []int32{2}, Late: late}
+	}
+	got := lateRecords(awaitingStatus{Elections: []recoveryElection{
+		election(0, replicaReport{Broker: 2, Present: true, LogEndOffset: 10}),
+		election(1, replicaReport{Broker: 2, Present: true, LogEndOffset: 15}),
+		election(2),
+	}})
+	want := []string{
+		"t-1 gives up the records that its leader lacks: broker 2 had offsets 10 to 14",
+		"t-2 gives up the records that its leader lacks: offsets from 10, if brokers 2 have them",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestConfirmWarnsOfAShortenedListOfStrays(t *testing.T) {
+	for _, replicas := range [][]*controllerv1.StrayTopicReplica{nil, {{}}} {
+		lines := strayRecords(&controllerv1.ListStraysResponse{Topics: []*controllerv1.StrayTopic{{Name: "orders", Replicas: replicas}}})
+		if !strings.Contains(lines[0], "orders") || strings.Contains(lines[len(lines)-1], "too many") != (replicas == nil) {
+			t.Errorf("%d replicas: %q", len(replicas), lines)
+		}
+	}
+}
