@@ -36,7 +36,8 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 	}
 	m.counters.appended(size, err)
 	if a.lostMarker {
-		m.reportLostMarker(p, records, a.BaseOffset)
+		m.counters.lostMarkers.Add(1)
+		p.reportLostMarker(records, a.BaseOffset)
 	}
 	return a, err
 }

@@ -25,16 +25,16 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	past := m.images.latest.Swap(img)
 	local := d.Local(m.cfg.NodeID)
 	begins := past == nil || past.Lineage().ID != img.Lineage().ID
-	m.firstDelta = begins
+	m.opener.firstDelta = begins
 	if begins || len(d.Configs) > 0 {
 		m.throttles.configure(img)
 	}
 	if begins {
 		starting := past == nil
 		past = m.startLineage(past, img)
-		m.openAll(local.Led, local.Followed)
+		m.opener.openAll(local.Led, local.Followed)
 		if starting {
-			m.retainAtStart(img)
+			m.upkeep.retainAtStart(img)
 		}
 	}
 	m.inventory.note(local)
@@ -51,19 +51,19 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	}
 	if begins {
 		m.removeUnassigned(past, img)
-		m.forgetCheckpointed()
+		m.opener.forgetCheckpointed()
 	}
-	m.notifyMisplaced()
-	m.watchConfirmation(img)
+	m.misplaced.notify()
+	m.restore.watchConfirmation(img)
 	m.fetchers.notify()
 	m.applyConfigs(d, img)
 	m.applyBrokers(d)
 	m.images.applied.Store(img)
 	if begins {
-		m.purgeSoon() // the disk may be full
+		m.strays.purgeSoon() // the disk may be full
 	}
 	m.inventory.noteLeaderless(local.Followed)
-	m.notifyInventory(d)
+	m.inventory.notify(d)
 }
 
 // newEpochs counts the partitions that have a new leader epoch.
@@ -99,24 +99,24 @@ func (m *Manager) leadAll(list []fsm.LocalPartition, img *fsm.Image) {
 
 // lead opens the replica if necessary and makes it the leader. A failure affects only this partition.
 func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) {
-	p, err := m.getOrOpen(c)
+	p, err := m.opener.getOrOpen(c)
 	if err != nil {
-		m.recordOpenFailure(c, err)
+		m.opener.recordFailure(c, err)
 		m.logger.Error("cannot open leader replica", "error", err)
 		return
 	}
-	m.checkAssignment(p, m.assigned(c))
+	m.misplaced.check(p, c.New.DirectoryOf(m.cfg.NodeID))
 	if c.NewLeaderEpoch {
 		m.fetchers.release(p.id)
 	}
-	if m.trackRepair(p, c.New); p.cutPending() {
+	if m.repairs.track(p, c.New); p.cutPending() {
 		return // it was opened after the broker was unfenced; the report ends this leader epoch
 	}
 	if err := p.becomeLeader(m.registration(c, img)); err != nil {
-		m.logRoleError(p, "cannot become leader", err)
+		p.logRoleError("cannot become leader", err)
 		return
 	}
-	m.noteLoss(p, c, img)
+	m.strays.noteLoss(p, c, img)
 	if c.NewLeaderEpoch {
 		m.logger.Log(level, "became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
 	}
@@ -127,24 +127,24 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image, level hclog.Level) 
 func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	p, err := m.openFollower(c, img)
 	if err != nil {
-		m.recordOpenFailure(c, err)
+		m.opener.recordFailure(c, err)
 		m.logger.Error("cannot open follower replica", "error", err)
 		return
 	}
-	m.checkAssignment(p, m.assigned(c))
-	m.trackRepair(p, c.New)
-	m.maybeSaveLate(p, img)
+	m.misplaced.check(p, c.New.DirectoryOf(m.cfg.NodeID))
+	m.repairs.track(p, c.New)
+	m.inventory.maybeSaveLate(p, img)
 	newEpoch, err := p.becomeFollower(m.registration(c, img))
 	if err != nil {
 		m.fetchers.release(p.id)
-		m.logRoleError(p, "cannot become follower", err)
+		p.logRoleError("cannot become follower", err)
 		return
 	}
 	if !newEpoch {
 		return
 	}
 	m.fetchers.release(p.id)
-	if m.maybePause(p, img) {
+	if m.restore.maybePause(p, img) {
 		return
 	}
 	if c.New.Leader != noLeader {
@@ -154,9 +154,9 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 }
 
 // logRoleError logs a failed role change, unless the replica's directory is already known to be offline.
-func (m *Manager) logRoleError(p *Partition, what string, err error) {
+func (p *Partition) logRoleError(what string, err error) {
 	if !p.offline() {
-		m.logger.Error(what, "error", err)
+		p.logger.Error(what, "error", err)
 	}
 }
 
@@ -179,7 +179,7 @@ func (m *Manager) applyBrokers(d *fsm.Delta) {
 	}
 	for _, b := range d.Brokers {
 		if b.New != nil && len(b.New.UnwritableDirectories) > 0 {
-			for _, dir := range m.dirs {
+			for _, dir := range m.dirs.all {
 				dir.testDue.Store(true)
 			}
 		}
@@ -190,18 +190,18 @@ func (m *Manager) applyBrokers(d *fsm.Delta) {
 }
 
 // getOrOpen returns a partition and opens its log if necessary.
-func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
+func (o *opener) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
-	if p, err := m.partitions.get(id); err == nil {
+	if p, err := o.partitions.get(id); err == nil {
 		return p, nil
 	}
-	p, err := m.openPartition(m.placementOf(c), c.Name)
+	p, err := o.openPartition(o.placementOf(c), c.Name)
 	if err != nil {
 		err = fmt.Errorf("open %s-%d: %w", c.Name, c.Partition, err)
-		m.partitions.addUnopened(id, err)
+		o.partitions.addUnopened(id, err)
 		return nil, err
 	}
-	m.partitions.add(p)
+	o.partitions.add(p)
 	return p, nil
 }
 
@@ -209,65 +209,62 @@ func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 //
 // A replica is not fresh in the first delta of a lineage, because that delta lists old replicas as new. Nor is it fresh
 // if it is added and marked for removal at once: a restore does that to recover a reassigned replica.
-func (m *Manager) placementOf(c fsm.LocalPartition) placement {
-	was := c.Old != nil && slices.Contains(c.Old.Replicas, m.cfg.NodeID) || slices.Contains(c.New.Removing, m.cfg.NodeID)
+func (o *opener) placementOf(c fsm.LocalPartition) placement {
+	was := c.Old != nil && slices.Contains(c.Old.Replicas, o.self) || slices.Contains(c.New.Removing, o.self)
 	return placement{
 		id:       fsm.PartitionID{Topic: c.Topic, Partition: c.Partition},
-		assigned: m.assigned(c), fresh: !m.firstDelta && !was, dataExpected: expectsData(c.New, m.cfg.NodeID),
-		awaitingInventory: c.New.AwaitingInventory, adding: slices.Contains(c.New.Adding, m.cfg.NodeID),
+		assigned: c.New.DirectoryOf(o.self), fresh: !o.firstDelta && !was, dataExpected: expectsData(c.New, o.self),
+		awaitingInventory: c.New.AwaitingInventory, adding: slices.Contains(c.New.Adding, o.self),
 	}
 }
 
-// assigned returns the directory that the metadata records for this broker's replica.
-func (m *Manager) assigned(c fsm.LocalPartition) fsm.UUID { return c.New.DirectoryOf(m.cfg.NodeID) }
-
 // openPartition finds or chooses a replica's directory and opens its log there.
-func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
-	d, err := m.acquireDirectory(n)
+func (o *opener) openPartition(n placement, topic string) (*Partition, error) {
+	d, err := o.dirs.acquire(n)
 	if err != nil {
 		return nil, err
 	}
-	p, err := m.openIn(d, n.id, topic)
+	p, err := o.openIn(d, n.id, topic)
 	if err != nil {
-		m.releaseDirectory(d)
+		o.dirs.release(d)
 		return nil, notOpened(d, n.id, err)
 	}
 	return p, nil
 }
 
 // openIn opens or creates a log in d. After a crash, this includes recovering the log.
-func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
-	if err := m.checkUnsavedTail(d, id); err != nil {
+func (o *opener) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
+	if err := o.checkUnsavedTail(d, id); err != nil {
 		return nil, err
 	}
 	dir := d.strays.PartitionDir(id)
-	opts := m.recoveryOptions(d, id, topic)
-	s := m.images.settingsOf(m.images.latest.Load(), topic)
+	opts := o.recoveryOptions(d, id, topic)
+	s := o.images.settingsOf(o.images.latest.Load(), topic)
 	opts.SegmentBytes, opts.SegmentAge = d.segmentBytes(s.SegmentBytes), segmentAge(s)
 	log, err := partlog.Open(dir, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
 	}
-	if err := m.markLoss(id, log); err != nil {
+	if err := o.markLoss(id, log); err != nil {
 		return nil, errors.Join(err, log.Abandon())
 	}
 	if log.Recovered().JournalMissing {
 		d.journalDamaged(fmt.Sprintf("%s-%d has missed the replay of its journal: the journal or the log was damaged, moved or deleted", topic, id.Partition))
 	}
-	p := newPartition(id, topic, log, m.checkpointed[id])
+	p := newPartition(id, topic, log, o.checkpointed[id])
 	p.host, p.dir = d.host, d
 	p.settings = s
 	if damage := log.Recovered().Damage; damage != nil {
 		p.noteDamage(damage)
 	}
 	if r := log.Recovered(); r.CutAt >= 0 {
-		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
+		o.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}
 	return p, nil
 }
 
-func (m *Manager) logOptions(d *directory, id fsm.PartitionID) partlog.Options {
-	opts := m.cfg.Log
+func (o *opener) logOptions(d *directory, id fsm.PartitionID) partlog.Options {
+	opts := o.log
 	opts.TopicID, opts.Partition, opts.Journal = id.Topic, id.Partition, d.journal.Journal
 	return opts
 }
@@ -276,9 +273,9 @@ func (m *Manager) logOptions(d *directory, id fsm.PartitionID) partlog.Options {
 const openersMax = 8
 
 // openAll opens logs in parallel. After a crash, every log must be scanned, and that dominates the startup time.
-func (m *Manager) openAll(lists ...[]fsm.LocalPartition) {
+func (o *opener) openAll(lists ...[]fsm.LocalPartition) {
 	forEachParallel(openersMax, lists, func(c fsm.LocalPartition) {
-		_, _ = m.getOrOpen(c) // lead and follow retry and log the error
+		_, _ = o.getOrOpen(c) // lead and follow retry and log the error
 	})
 }
 

@@ -30,13 +30,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
 // offline. Without space or a file descriptor, the old file stays. It also stays until the first Apply has opened all logs.
-func (m *Manager) checkpoint() error {
-	if m.images.applied.Load() == nil {
+func (u *upkeep) checkpoint() error {
+	if u.images.applied.Load() == nil {
 		return nil
 	}
-	held := m.partitions.all()
+	held := u.partitions.all()
 	var failed error
-	for _, d := range m.online() {
+	for _, d := range u.dirs.online() {
 		if err := d.checkpoint(held); disk.IsFull(err) {
 			d.writeRejected()
 		} else if outOfFiles(err) {
@@ -87,12 +87,12 @@ func appendHighWatermarks(b []byte, highs iter.Seq2[fsm.PartitionID, int64]) []b
 }
 
 // forgetCheckpointed keeps the high watermarks of the start only for the logs that are not open yet.
-func (m *Manager) forgetCheckpointed() {
+func (o *opener) forgetCheckpointed() {
 	kept := map[fsm.PartitionID]int64{}
-	for _, id := range m.partitions.unopenedIDs() {
-		kept[id] = m.checkpointed[id]
+	for _, id := range o.partitions.unopenedIDs() {
+		kept[id] = o.checkpointed[id]
 	}
-	m.checkpointed = kept
+	o.checkpointed = kept
 }
 
 // HasCheckpoint reports whether a log directory has a valid checkpoint of its high watermarks.

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
@@ -29,11 +30,24 @@ func segmentAge(s *topicconfig.Settings) time.Duration {
 	return s.SegmentAge
 }
 
-// cleanLogs periodically compacts the logs with cleanup.policy=compact. Like Kafka's LogCleaner with one thread, it
+// cleaner compacts logs, on one goroutine.
+type cleaner struct {
+	self int32
+	// interval, memory and bytesPerSecond are from Config. Dynamic configs override the first and the last.
+	interval               time.Duration
+	memory, bytesPerSecond int64
+
+	images     *images
+	partitions *partitionSet
+	counters   *counters
+	logger     hclog.Logger
+}
+
+// run periodically compacts the logs with cleanup.policy=compact. Like Kafka's LogCleaner with one thread, it
 // compacts one log at a time, the dirtiest first.
-func (m *Manager) cleanLogs(ctx context.Context) {
+func (c *cleaner) run(ctx context.Context) {
 	// Wake up at least every DefaultCleanInterval, to notice that a long interval has been shortened.
-	timer := time.NewTimer(min(m.cfg.CleanInterval, DefaultCleanInterval))
+	timer := time.NewTimer(min(c.interval, DefaultCleanInterval))
 	defer timer.Stop()
 	last := time.Now()
 	for {
@@ -41,78 +55,78 @@ func (m *Manager) cleanLogs(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			if time.Since(last) >= m.cleanInterval() {
-				m.cleanDirty(ctx)
+			if time.Since(last) >= c.currentInterval() {
+				c.cleanDirty(ctx)
 				last = time.Now()
 			}
-			timer.Reset(min(m.cleanInterval()-time.Since(last), DefaultCleanInterval))
+			timer.Reset(min(c.currentInterval()-time.Since(last), DefaultCleanInterval))
 		}
 	}
 }
 
-// cleanInterval returns log.cleaner.backoff.ms, which can change while the broker runs.
-func (m *Manager) cleanInterval() time.Duration {
-	img := m.images.applied.Load()
+// currentInterval returns log.cleaner.backoff.ms, which can change while the broker runs.
+func (c *cleaner) currentInterval() time.Duration {
+	img := c.images.applied.Load()
 	if img == nil {
-		return m.cfg.CleanInterval
+		return c.interval
 	}
-	static := m.cfg.Static.On(m.cfg.NodeID)
-	static[topicconfig.CleanerBackoffMs] = strconv.FormatInt(max(m.cfg.CleanInterval.Milliseconds(), 1), 10)
+	static := c.images.static.On(c.self)
+	static[topicconfig.CleanerBackoffMs] = strconv.FormatInt(max(c.interval.Milliseconds(), 1), 10)
 	ms := topicconfig.ServerNumber(img, static, topicconfig.CleanerBackoffMs)
 	return time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 }
 
-// cleanRate returns log.cleaner.io.max.bytes.per.second, which can change while the broker runs.
-func (m *Manager) cleanRate() int64 {
-	if img := m.images.applied.Load(); img != nil {
-		if v, ok := topicconfig.Dynamic(img, m.cfg.NodeID, topicconfig.CleanerBytesPerSecond); ok {
+// currentRate returns log.cleaner.io.max.bytes.per.second, which can change while the broker runs.
+func (c *cleaner) currentRate() int64 {
+	if img := c.images.applied.Load(); img != nil {
+		if v, ok := topicconfig.Dynamic(img, c.self, topicconfig.CleanerBytesPerSecond); ok {
 			return v.Number()
 		}
 	}
-	return m.cfg.CleanBytesPerSecond
+	return c.bytesPerSecond
 }
 
 // cleanDirty compacts logs until none is dirty enough. A log with more keys than fit in CleanMemory needs several
 // passes. If a pass fails or makes no progress, the log is skipped until the next call.
-func (m *Manager) cleanDirty(ctx context.Context) {
-	compacted, skipped := m.compactedPartitions(), map[*Partition]bool{}
-	limiter := rate.NewLimiter(rate.Limit(m.cleanRate()), cleanBurstBytes)
+func (c *cleaner) cleanDirty(ctx context.Context) {
+	compacted, skipped := c.compactedPartitions(), map[*Partition]bool{}
+	limiter := rate.NewLimiter(rate.Limit(c.currentRate()), cleanBurstBytes)
 	pace := limitRate(ctx, limiter)
-	for listed := time.Now(); ctx.Err() == nil && m.images.mayDelete(); {
+	for listed := time.Now(); ctx.Err() == nil && c.images.mayDelete(); {
 		if time.Since(listed) >= DefaultCleanInterval { // a busy cleaner must also find new partitions
-			compacted, listed = m.compactedPartitions(), time.Now()
+			compacted, listed = c.compactedPartitions(), time.Now()
 		}
-		p, policy := m.dirtiest(compacted, skipped)
+		p, policy := c.dirtiest(compacted, skipped)
 		if p == nil {
 			return
 		}
 		before := p.log.CleanedOffset()
-		limiter.SetLimit(rate.Limit(m.cleanRate()))
+		limiter.SetLimit(rate.Limit(c.currentRate()))
 		policy.Pace = func(bytes int64) error {
 			if p.dir.space.exhausted() {
 				return ErrNoSpace // the new segment would take the last free bytes
 			}
 			return pace(bytes)
 		}
-		policy.MaxKeys = int(max(m.cfg.CleanMemory/partlog.LatestOffsetBytes, 1))
+		policy.MaxKeys = int(max(c.memory/partlog.LatestOffsetBytes, 1))
 		done, err := p.log.Clean(policy)
 		skipped[p] = err != nil || done.UpTo <= before
 		if err != nil {
 			if ctx.Err() == nil {
-				logIfError(m.logger, "log compaction failed", p.cleanFailed(err))
+				logIfError(c.logger, "log compaction failed", p.cleanFailed(err))
 			}
 			continue
 		}
-		m.counters.cleanings.Add(1)
-		m.counters.bytesCleaned.Add(done.BytesBefore - done.BytesAfter)
-		m.logger.Info("log compacted", "partition", p.name(), "first_offset", p.log.StartOffset(), "last_offset", done.UpTo-1,
+		c.counters.cleanings.Add(1)
+		c.counters.bytesCleaned.Add(done.BytesBefore - done.BytesAfter)
+		c.logger.Info("log compacted", "partition", p.name(), "first_offset", p.log.StartOffset(), "last_offset", done.UpTo-1,
 			"rule", "cleanup.policy=compact", "bytes_before", done.BytesBefore, "bytes_after", done.BytesAfter)
 	}
 }
 
 // compactedPartitions returns the partitions whose cleanup.policy includes compact.
-func (m *Manager) compactedPartitions() (list []*Partition) {
-	for p := range sleep.Spread(m.partitions.all()) {
+func (c *cleaner) compactedPartitions() (list []*Partition) {
+	for p := range sleep.Spread(c.partitions.all()) {
 		p.mu.Lock()
 		if p.settings.Compact {
 			list = append(list, p)
@@ -124,10 +138,10 @@ func (m *Manager) compactedPartitions() (list []*Partition) {
 
 // dirtiest returns the log with the highest dirty ratio among those that exceed min.cleanable.dirty.ratio or
 // max.compaction.lag.ms, or nil. See Kafka's LogCleanerManager.grabFilthiestCompactedLog.
-func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
+func (c *cleaner) dirtiest(compacted []*Partition, skipped map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
 	var best *Partition
 	var bestPolicy partlog.CleanPolicy
-	img, now, most := m.images.applied.Load(), time.Now(), 0.0
+	img, now, most := c.images.applied.Load(), time.Now(), 0.0
 	for _, p := range compacted {
 		s, policy, ok := p.cleanPolicy(img)
 		if !ok || skipped[p] {
@@ -136,7 +150,7 @@ func (m *Manager) dirtiest(compacted []*Partition, skipped map[*Partition]bool) 
 		d, err := p.dirtiness(s, policy)
 		if err != nil {
 			skipped[p] = true
-			logIfError(m.logger, "log compaction failed", p.cleanFailed(err))
+			logIfError(c.logger, "log compaction failed", p.cleanFailed(err))
 			continue
 		}
 		late := s.CompactionLagMax >= 0 && d.OldestMs >= 0 && now.Sub(time.UnixMilli(d.OldestMs)) > s.CompactionLagMax

@@ -61,11 +61,11 @@ func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
 	s.versions(plain, 40)
 	size := other.log.SizeBytes()
 	s.untrusted.Store(true)
-	if s.cleanDirty(context.Background()); p.log.CleanedOffset() != 0 {
+	if s.cleaner.cleanDirty(context.Background()); p.log.CleanedOffset() != 0 {
 		t.Fatal("compacted by metadata that failed its checks (I22)")
 	}
 	s.untrusted.Store(false)
-	s.cleanDirty(context.Background())
+	s.cleaner.cleanDirty(context.Background())
 	if st := s.Stats(); p.log.CleanedOffset() == 0 || p.log.SizeBytes() > 500 || other.log.SizeBytes() != size || st.Cleanings != 1 || st.BytesCleaned < 1000 {
 		t.Errorf("%d and %d bytes are left, %+v", p.log.SizeBytes(), other.log.SizeBytes(), st)
 	}
@@ -88,8 +88,8 @@ func TestADamagedLogIsNotCompacted(t *testing.T) {
 		t.Fatal(err)
 	}
 	size := bad.log.SizeBytes()
-	s.cleanDirty(context.Background())
-	s.cleanDirty(context.Background())
+	s.cleaner.cleanDirty(context.Background())
+	s.cleaner.cleanDirty(context.Background())
 	if st := s.Stats(); st.Uncleanable != 1 || st.Failed != 0 || st.Cleanings != 1 || bad.log.SizeBytes() != size || good.log.CleanedOffset() == 0 {
 		t.Errorf("%+v, %d bytes of %d", st, bad.log.SizeBytes(), size)
 	}
@@ -101,7 +101,7 @@ func TestTruncatingCompactedRecordsRestartsTheLog(t *testing.T) {
 	s := newTestManager(t)
 	p := s.compacted(1)
 	s.versions(p.id, 40)
-	s.cleanDirty(context.Background())
+	s.cleaner.cleanDirty(context.Background())
 	end := p.log.EndOffset()
 	p.resetEpochs() // a leader never truncates
 	cut, err := p.truncate(EpochEnd{Epoch: 0, EndOffset: 10}, end)
@@ -145,7 +145,7 @@ func TestTheCleanersRateIsDynamic(t *testing.T) {
 		s.write(&metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
 			ResourceType: fsm.BrokerResource("").Type, Key: "log.cleaner.io.max.bytes.per.second", Value: proto.String(value),
 		}}})
-		if got := s.cleanRate(); got != want {
+		if got := s.cleaner.currentRate(); got != want {
 			t.Errorf("%s: the rate is %d", value, got)
 		}
 	}
@@ -207,7 +207,7 @@ func TestCompactionObeysTheDecompressionLimit(t *testing.T) {
 	}
 	p.plainBytesMax = 4096
 	s.versions(p.id, 40)
-	s.cleanDirty(t.Context())
+	s.cleaner.cleanDirty(t.Context())
 	if p.log.CleanedOffset() != 0 || !p.uncleanable || p.failed != nil {
 		t.Errorf("cleaned offset %d, uncleanable %t, failure %v; want an unchanged log that stays online", p.log.CleanedOffset(), p.uncleanable, p.failed)
 	}

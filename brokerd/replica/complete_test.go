@@ -64,7 +64,7 @@ func TestALogBelowItsHighWatermarkLosesTheCompleteMark(t *testing.T) {
 	dir := s.dirs[0]
 	errs = append(errs, s.Close())
 	for _, name := range []string{"00000000000000000000.log", "partition.meta"} {
-		errs = append(errs, os.Remove(filepath.Join(s.Manager.dirs[0].strays.PartitionDir(emptied), name)))
+		errs = append(errs, os.Remove(filepath.Join(s.Manager.dirs.all[0].strays.PartitionDir(emptied), name)))
 	}
 	m, err := Open(Config{NodeID: 1, Directories: []Directory{dir}})
 	if err = errors.Join(append(errs, err)...); err != nil {
@@ -73,7 +73,7 @@ func TestALogBelowItsHighWatermarkLosesTheCompleteMark(t *testing.T) {
 	defer m.Close()
 	m.images.latest.Store(s.img)
 	for id, want := range map[fsm.PartitionID]bool{intact: true, emptied: false} {
-		p, err := m.openIn(m.dirs[0], id, "t")
+		p, err := m.opener.openIn(m.dirs.all[0], id, "t")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -111,8 +111,8 @@ func (e *unsavedTailError) Error() string {
 func (*unsavedTailError) Unwrap() error { return ErrNoSpace }
 
 // checkUnsavedTail repeats a replica's unsavedTailError while it applies, because each recovery would read the log again.
-func (m *Manager) checkUnsavedTail(d *directory, id fsm.PartitionID) error {
-	_, err := m.partitions.get(id)
+func (o *opener) checkUnsavedTail(d *directory, id fsm.PartitionID) error {
+	_, err := o.partitions.get(id)
 	if e, ok := errors.AsType[*unsavedTailError](err); ok && (time.Now().Before(e.notBefore) || d.checkFits(e.tail.Bytes) != nil) {
 		return e
 	}
@@ -120,10 +120,10 @@ func (m *Manager) checkUnsavedTail(d *directory, id fsm.PartitionID) error {
 }
 
 // recoveryOptions returns the options for opening an assigned log.
-func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string) partlog.Options {
-	opts, img := m.logOptions(d, id), m.images.latest.Load()
+func (o *opener) recoveryOptions(d *directory, id fsm.PartitionID, topic string) partlog.Options {
+	opts, img := o.logOptions(d, id), o.images.latest.Load()
 	part, ok := img.Partition(id)
-	if ok && m.continuesPast && img.Confirmed() && !part.AwaitingInventory {
+	if ok && o.continuesPast && img.Confirmed() && !part.AwaitingInventory {
 		opts.EpochLimit = part.LeaderEpoch + 1
 	}
 	opts.SaveTail = func(intact partlog.IntactTail) (err error) {
@@ -136,9 +136,9 @@ func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string
 		if disk.IsFull(err) { // the free space does not show a quota
 			return &unsavedTailError{tail: t, cause: err, notBefore: time.Now().Add(repairPause)}
 		} else if err == nil {
-			m.logger.Warn("saved the valid batches behind the damage", "topic", topic, "partition", id.Partition,
+			o.logger.Warn("saved the valid batches behind the damage", "topic", topic, "partition", id.Partition,
 				"first_offset", t.First, "last_offset", t.Last, "path", t.Path)
-			m.purgeSoon() // refreshes GivenUp
+			o.purgeSoon() // refreshes GivenUp
 		}
 		return err
 	}
@@ -146,13 +146,13 @@ func (m *Manager) recoveryOptions(d *directory, id fsm.PartitionID, topic string
 }
 
 // markLoss sets the marks of a log that was just opened.
-func (m *Manager) markLoss(id fsm.PartitionID, log *partlog.Log) error {
-	part, _ := m.images.latest.Load().Partition(id)
-	short := m.checkpointed[id] > log.EndOffset() // committed records are missing
+func (o *opener) markLoss(id fsm.PartitionID, log *partlog.Log) error {
+	part, _ := o.images.latest.Load().Partition(id)
+	short := o.checkpointed[id] > log.EndOffset() // committed records are missing
 	// The torn write of an only replica has no other log to rank below.
 	torn := log.Recovered().CutAt != partlog.NoOffset && log.Recovered().LostTo == partlog.NoOffset
 	// A replica that is still electable has not lost power, so a torn write is an unlikely cause.
-	cut := log.Recovered().CutBefore || electable(&part, m.cfg.NodeID) && (short || log.Cut() && (len(part.Replicas) > 1 || !torn))
+	cut := log.Recovered().CutBefore || electable(&part, o.self) && (short || log.Cut() && (len(part.Replicas) > 1 || !torn))
 	if err := log.SetCut(cut); err != nil || !short && !cut {
 		return err
 	}
@@ -168,9 +168,9 @@ func electable(p *fsm.Partition, broker int32) bool {
 func (p *Partition) cutPending() bool { return p.log.Cut() && !p.cutRecorded.Load() }
 
 // checkCut has a cut log reported while it is electable. The mark stays for the inventory until the partition has a leader.
-func (m *Manager) checkCut(p *Partition, part *fsm.Partition) {
-	if p.cutPending() && electable(part, m.cfg.NodeID) {
-		m.repairs.add(p.id, offsetRange{})
+func (r *repairs) checkCut(p *Partition, part *fsm.Partition) {
+	if p.cutPending() && electable(part, r.controller.self) {
+		r.add(p.id, offsetRange{})
 		return
 	}
 	p.cutRecorded.Store(true)

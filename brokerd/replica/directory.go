@@ -55,6 +55,7 @@ type directory struct {
 	broken   chan<- *directory
 	logger   hclog.Logger
 	warnings loglimit.Logger
+	counters *counters
 	// committer flushes the logs of this directory.
 	committer *committer
 	journal   directoryJournal
@@ -66,13 +67,14 @@ type directory struct {
 	// testDue asks for one test write; see Manager.applyBrokers.
 	testDue atomic.Bool
 	// fs is Config.Log.FS.
-	fs   vfs.FS
+	fs vfs.FS
+	// host is set before the first log is opened.
 	host *host
 
-	// written is the content of the checkpoint file, and encoded the buffer for the next one. runMaintenance owns them, and
-	// Close after that has returned.
+	// written is the content of the checkpoint file, and encoded the buffer for the next one. upkeep.run owns them,
+	// and Close after that has returned.
 	written, encoded []byte
-	// replicas counts the logs that are open or being opened here. Manager.mu guards it.
+	// replicas counts the logs that are open or being opened here. directories.mu guards it.
 	replicas int
 }
 
@@ -96,7 +98,7 @@ func (d *directory) pending() *disk.Pending {
 }
 
 // fail takes the directory offline and keeps the first error. It does not block, so the caller may hold any lock.
-// watchDirectories then stops the directory's replicas.
+// directoryWatcher then stops the directory's replicas.
 func (d *directory) fail(err error) {
 	if d == nil {
 		return
@@ -110,24 +112,37 @@ func (d *directory) fail(err error) {
 	}
 }
 
+// directories holds the log directories, and decides which of them has a replica.
+type directories struct {
+	// all has the order of log.dirs. The slice does not change after openDirectories.
+	all []*directory
+	// broken queues the failed directories for directoryWatcher.
+	broken chan *directory
+	// spaceChanges is space.changes of all directories.
+	spaceChanges atomic.Int64
+	// mu guards directory.replicas.
+	mu sync.Mutex
+}
+
 // openDirectories opens the log directories and marks those that fail as offline. It returns an error if the only
 // directory fails, or if a replica exists in two directories.
-func (m *Manager) openDirectories() error {
-	broken := make(chan *directory, len(m.cfg.Directories))
-	m.broken = broken
-	for _, c := range m.cfg.Directories {
-		d := &directory{Directory: c, broken: broken, logger: m.logger, warnings: loglimit.New(m.logger, time.Minute), diskSpace: m.cfg.Space, fs: m.cfg.Log.FS}
-		d.committer = newCommitter(d, &m.counters)
-		d.host, d.space.changes = m.newHost(d), &m.spaceChanges
-		m.dirs = append(m.dirs, d)
+func openDirectories(cfg Config, counters *counters) (*directories, error) {
+	ds := &directories{broken: make(chan *directory, len(cfg.Directories))}
+	for _, c := range cfg.Directories {
+		d := &directory{
+			Directory: c, broken: ds.broken, diskSpace: cfg.Space, fs: cfg.Log.FS,
+			counters: counters, logger: cfg.Logger, warnings: loglimit.New(cfg.Logger, time.Minute),
+		}
+		d.committer, d.space.changes = newCommitter(d, counters), &ds.spaceChanges
+		ds.all = append(ds.all, d)
 		if c.Failed != nil {
 			err := fmt.Errorf("log directory %s is offline: %w: %w", c.Path, ErrStorage, c.Failed)
 			d.failure.Store(&err)
 			continue
 		}
-		strays, err := stray.Open(c.Path, m.logger)
+		strays, err := stray.Open(c.Path, d.logger)
 		if err == nil {
-			err = m.openJournal(d)
+			err = d.openJournal(cfg.Journal, cfg.Log)
 		}
 		if err != nil {
 			d.fail(err)
@@ -139,10 +154,10 @@ func (m *Manager) openDirectories() error {
 			d.fail(err)
 		}
 	}
-	if len(m.dirs) == 1 {
-		return m.dirs[0].err() // the broker cannot run without its only directory
+	if len(ds.all) == 1 {
+		return ds, ds.all[0].err() // the broker cannot run without its only directory
 	}
-	return m.checkDuplicates()
+	return ds, ds.checkDuplicates()
 }
 
 // DoubleReplicaError is returned when a replica exists in two directories. The broker cannot determine which log is
@@ -159,9 +174,9 @@ func (e *DoubleReplicaError) Error() string {
 }
 
 // checkDuplicates returns an error if a replica exists in two directories, as Kafka's LogManager does.
-func (m *Manager) checkDuplicates() error {
+func (ds *directories) checkDuplicates() error {
 	found := map[fsm.PartitionID]*directory{}
-	for _, d := range m.online() {
+	for _, d := range ds.online() {
 		ids, err := d.strays.Partitions()
 		if err != nil {
 			d.fail(err)
@@ -178,17 +193,17 @@ func (m *Manager) checkDuplicates() error {
 }
 
 // online returns the directories that have not failed.
-func (m *Manager) online() []*directory {
-	return slices.DeleteFunc(slices.Clone(m.dirs), func(d *directory) bool { return d.err() != nil })
+func (ds *directories) online() []*directory {
+	return slices.DeleteFunc(slices.Clone(ds.all), func(d *directory) bool { return d.err() != nil })
 }
 
 // checkpointedHighs reads the checkpoint of every directory.
-func (m *Manager) checkpointedHighs() map[fsm.PartitionID]int64 {
+func (ds *directories) checkpointedHighs() map[fsm.PartitionID]int64 {
 	all := map[fsm.PartitionID]int64{}
-	for _, d := range m.online() {
+	for _, d := range ds.online() {
 		highs, err := readHighWatermarks(d.Path)
 		if err != nil {
-			m.logger.Warn("cannot read the high watermark checkpoint; using log start offsets", "dir", d.Path, "error", err)
+			d.logger.Warn("cannot read the high watermark checkpoint; using log start offsets", "dir", d.Path, "error", err)
 		}
 		maps.Copy(all, highs)
 	}

@@ -40,15 +40,15 @@ type TopicSize struct {
 // DirectoryHealth describes the log directories in the order of log.dirs. It waits neither for a disk nor for a
 // partition's lock, so it works while a disk hangs.
 func (m *Manager) DirectoryHealth() []DirectoryHealth {
-	list := make([]DirectoryHealth, 0, len(m.dirs))
-	for _, d := range m.dirs {
+	list := make([]DirectoryHealth, 0, len(m.dirs.all))
+	for _, d := range m.dirs.all {
 		h := DirectoryHealth{
 			Directory: d.Directory, Err: d.err(), Full: d.space.full.Load(), Waiting: d.writes.Longest(),
 			FreeBytes: max(d.space.free.Load(), 0), TotalBytes: d.space.total.Load(), ReserveBytes: d.space.reserve(),
 		}
 		h.JournalDamage, h.NoJournal = *cmp.Or(d.journal.damage.Load(), new("")), *cmp.Or(d.journal.absence.Load(), new(""))
 		if h.Full || h.FreeBytes < h.TotalBytes/plentyShare {
-			h.Largest = m.largestTopics(d)
+			h.Largest = d.largestTopics(m.partitions.all())
 		}
 		list = append(list, h)
 	}
@@ -58,13 +58,13 @@ func (m *Manager) DirectoryHealth() []DirectoryHealth {
 // WriteState reports whether the directory at that position of log.dirs is full, and for how long its oldest write or sync
 // has not returned. Its cost is constant.
 func (m *Manager) WriteState(index int) (full bool, waiting time.Duration) {
-	d := m.dirs[index]
+	d := m.dirs.all[index]
 	return d.space.full.Load(), d.writes.Longest()
 }
 
-func (m *Manager) largestTopics(d *directory) []TopicSize {
+func (d *directory) largestTopics(held []*Partition) []TopicSize {
 	sizes := map[string]int64{}
-	for _, p := range m.partitions.all() {
+	for _, p := range held {
 		if size := p.log.SizeBytes(); p.dir == d && size > 0 {
 			sizes[p.topic] += size
 		}

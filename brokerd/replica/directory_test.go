@@ -363,7 +363,7 @@ func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
 		t.Fatalf("misplaced replicas: %v", got)
 	}
 	s.disk.breakBelow("")
-	s.openRetries.tried = time.Time{} // the interval is over
+	s.opener.retried = time.Time{} // the interval is over
 	s.Reopen()
 	if _, err := s.partitions.get(starved); err != nil {
 		t.Fatalf("after file descriptors became available: %v", err)
@@ -379,7 +379,7 @@ func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
 		t.Fatalf("misplaced replicas: %v", got)
 	}
 	s.disk.breakBelow("")
-	s.openRetries.tried = time.Time{}
+	s.opener.retried = time.Time{}
 	s.Reopen()
 	s.append(fresh)
 }
@@ -482,7 +482,7 @@ func TestAHighWatermarkThatCannotBeWrittenIsAFailure(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(s.dir, highWatermarksFile+".tmp"), 0o750); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.checkpoint(); err == nil {
+	if err := s.upkeep.checkpoint(); err == nil {
 		t.Fatal("a checkpoint was written over a directory")
 	}
 	if f := s.awaitOffline(); f.Path != s.dir {

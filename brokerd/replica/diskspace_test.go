@@ -230,7 +230,7 @@ func TestSegmentsAreSmallOnASmallDisk(t *testing.T) {
 			s.append(p.id)
 		}
 		s.set(fsm.TopicResource("b"), "retention.bytes", "1000")
-		if s.retainAll(time.Now()); p.log.SizeBytes() > 1000+smallDiskBytes/segmentShare {
+		if s.upkeep.retainAll(time.Now()); p.log.SizeBytes() > 1000+smallDiskBytes/segmentShare {
 			t.Errorf("%d bytes are left", p.log.SizeBytes())
 		}
 	})

@@ -40,7 +40,7 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	return f, nil
 }
 
-// recheckPosition reports a change that no fetch has caused. Call it whenever the result of position or Manager.laneOf may
+// recheckPosition reports a change that no fetch has caused. Call it whenever the result of position or throttles.laneOf may
 // have changed, because a fetcher never visits an idle partition by itself. It does not need mu.
 func (p *Partition) recheckPosition() {
 	if p.positionChanged != nil {

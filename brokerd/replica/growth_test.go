@@ -41,10 +41,10 @@ func TestPeriodicTasksAllocateNothingForAPartition(t *testing.T) {
 		synctest.Wait()
 		var sizes []LogSize
 		for name, task := range map[string]func(){
-			"checkpoint":      func() { _ = s.checkpoint() },
+			"checkpoint":      func() { _ = s.upkeep.checkpoint() },
 			"usage":           func() { _, sizes, _ = s.Usage(sizes[:0]) },
 			"failed replicas": func() { s.FailedReplicas() },
-			"cleaner":         func() { s.compactedPartitions() },
+			"cleaner":         func() { s.cleaner.compactedPartitions() },
 		} {
 			if n := testing.AllocsPerRun(20, task); n > partitions/4 {
 				t.Errorf("%s: %.0f allocations for %d partitions", name, n, partitions)
@@ -130,8 +130,8 @@ func TestACheckpointWithoutAFileDescriptorKeepsTheDirectoryOnline(t *testing.T) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = errors.Join(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}), s.checkpoint(), syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
-	if err = errors.Join(err, s.checkpoint(), s.Directories()[0].Err); err != nil {
+	err = errors.Join(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}), s.upkeep.checkpoint(), syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+	if err = errors.Join(err, s.upkeep.checkpoint(), s.Directories()[0].Err); err != nil {
 		t.Fatal(err)
 	}
 	if highs, err := readHighWatermarks(s.dirs[0].Path); highs[id] == 0 {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"path/filepath"
 	"sync"
 
@@ -44,14 +45,15 @@ type host struct {
 }
 
 // newHost returns what the partitions in d share.
-func (m *Manager) newHost(d *directory) *host {
+func (m *Manager) newHost(d *directory, largeTails chan<- func(context.Context)) *host {
 	return &host{
-		newView: m.images.newView, directoryState: m.images.directoryState, isolated: m.contacts.isolated, requestFlush: d.committer.add,
+		newView: m.images.newView, directoryState: m.images.directoryState, isolated: m.contacts.isolated,
+		requestFlush:    d.committer.add,
 		growth:          semaphore.NewWeighted(growthMax(m.cfg.PlainBytesMax)),
 		flushLog:        func(l *partlog.Log) error { return d.journal.Flush(l) },
-		positionChanged: func(id fsm.PartitionID) { m.fetchers.recheck(id) },
-		plainBytesMax:   m.cfg.PlainBytesMax, transacting: &m.transacting, logger: m.logger, repairs: m.repairs,
-		tails: tailStore{fs: cmp.Or[vfs.FS](m.cfg.Log.FS, vfs.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: m.largeTails},
+		positionChanged: m.fetchers.recheck,
+		plainBytesMax:   m.cfg.PlainBytesMax, transacting: m.transacting, logger: m.logger, repairs: m.repairs,
+		tails: tailStore{fs: cmp.Or[vfs.FS](m.cfg.Log.FS, vfs.OSFS{}), dir: filepath.Join(d.Path, stray.Dir), large: largeTails},
 	}
 }
 

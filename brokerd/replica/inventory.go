@@ -12,10 +12,19 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// inventoryTracker tracks when this broker must report its inventory: the logs it has and their end offsets. After a
+// inventory tracks when this broker must report its inventory: the logs it has and their end offsets. After a
 // restore or an undelete, the ISR in the metadata is out of date, so the controller waits for inventories and elects
 // the longest log.
-type inventoryTracker struct {
+type inventory struct {
+	self       int32
+	images     *images
+	partitions *partitionSet
+	dirs       *directories
+	// onChange is Config.InventoryChanged.
+	onChange func()
+	// notifiedGeneration is the generation at the last notify. It is owned by the goroutine that calls Apply.
+	notifiedGeneration uint64
+
 	mu sync.Mutex
 	// mu guards the following. set holds the local partitions that are waiting for inventories.
 	set map[fsm.PartitionID]struct{}
@@ -29,93 +38,93 @@ type inventoryTracker struct {
 	moved map[fsm.PartitionID][]int32
 }
 
-// begin resets the tracker for a new lineage.
-func (a *inventoryTracker) begin(moved map[fsm.PartitionID][]int32) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.set, a.moved = nil, moved
+// begin resets the inventory for a new lineage.
+func (inv *inventory) begin(moved map[fsm.PartitionID][]int32) {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	inv.set, inv.moved = nil, moved
 }
 
 // movedTo returns a partition's replicas before the restore, or nil if the restored metadata already lists them.
-func (a *inventoryTracker) movedTo(id fsm.PartitionID) []int32 {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.moved[id]
+func (inv *inventory) movedTo(id fsm.PartitionID) []int32 {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	return inv.moved[id]
 }
 
-// note updates the tracker from a metadata delta.
-func (a *inventoryTracker) note(local fsm.LocalChanges) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// note updates the inventory from a metadata delta.
+func (inv *inventory) note(local fsm.LocalChanges) {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
 	if len(local.Deleted) > 0 {
-		a.changes++
+		inv.changes++
 	}
 	for _, c := range local.Deleted {
-		delete(a.set, fsm.PartitionID{Topic: c.Topic, Partition: c.Partition})
+		delete(inv.set, fsm.PartitionID{Topic: c.Topic, Partition: c.Partition})
 	}
 	for _, list := range [][]fsm.LocalPartition{local.Led, local.Followed} {
 		for _, c := range list {
-			a.noteOne(fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}, c.New.AwaitingInventory)
+			inv.noteOne(fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}, c.New.AwaitingInventory)
 		}
 	}
 }
 
 // noteLeaderless makes a report due if a partition has lost its leader, because unclean elections compare the logs. It
 // runs after the roles have changed, so that the report includes the partition.
-func (a *inventoryTracker) noteLeaderless(followed []fsm.LocalPartition) {
+func (inv *inventory) noteLeaderless(followed []fsm.LocalPartition) {
 	lostLeader := func(c fsm.LocalPartition) bool {
 		return c.NewLeaderEpoch && c.New.Leader == noLeader && !c.New.AwaitingInventory
 	}
 	if slices.ContainsFunc(followed, lostLeader) {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.changes++
+		inv.mu.Lock()
+		defer inv.mu.Unlock()
+		inv.changes++
 	}
 }
 
-func (a *inventoryTracker) noteOne(id fsm.PartitionID, waits bool) {
-	_, waited := a.set[id]
+func (inv *inventory) noteOne(id fsm.PartitionID, waits bool) {
+	_, waited := inv.set[id]
 	switch {
 	case waits && !waited:
-		if a.set == nil {
-			a.set = map[fsm.PartitionID]struct{}{}
+		if inv.set == nil {
+			inv.set = map[fsm.PartitionID]struct{}{}
 		}
-		a.set[id] = struct{}{}
-		a.changes++
+		inv.set[id] = struct{}{}
+		inv.changes++
 	case !waits:
-		delete(a.set, id)
-		delete(a.moved, id)
+		delete(inv.set, id)
+		delete(inv.moved, id)
 	}
 }
 
 // saveLate saves the current state of a log, unless a state is already saved.
-func (a *inventoryTracker) saveLate(p *Partition) {
+func (inv *inventory) saveLate(p *Partition) {
 	r := p.inventory()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if _, ok := a.late[p.id]; ok {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	if _, ok := inv.late[p.id]; ok {
 		return
 	}
-	if a.late == nil {
-		a.late = map[fsm.PartitionID]*controllerv1.ReplicaInventory{}
+	if inv.late == nil {
+		inv.late = map[fsm.PartitionID]*controllerv1.ReplicaInventory{}
 	}
-	a.late[p.id] = r
+	inv.late[p.id] = r
 }
 
 // savedLate returns the saved state of a log, or nil. If wanted is false, it deletes the state first.
-func (a *inventoryTracker) savedLate(id fsm.PartitionID, wanted bool) *controllerv1.ReplicaInventory {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (inv *inventory) savedLate(id fsm.PartitionID, wanted bool) *controllerv1.ReplicaInventory {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
 	if !wanted {
-		delete(a.late, id)
+		delete(inv.late, id)
 	}
-	return a.late[id]
+	return inv.late[id]
 }
 
-func (a *inventoryTracker) get() (waiting int, changes uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return len(a.set), a.changes
+func (inv *inventory) get() (waiting int, changes uint64) {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	return len(inv.set), inv.changes
 }
 
 // InventoryState lets the caller decide whether to send an inventory report, without building one.
@@ -132,39 +141,41 @@ type InventoryState struct {
 }
 
 // InventoryState returns the current state. It is safe for concurrent use and does not block.
-func (m *Manager) InventoryState() InventoryState {
-	img := m.images.applied.Load() // loaded first, so that the other values are at least as new
-	waiting, changes := m.inventory.get()
-	return InventoryState{Image: img, Generation: m.generation(changes), Awaiting: waiting, Strays: m.anyStrays()}
+func (m *Manager) InventoryState() InventoryState { return m.inventory.state() }
+
+func (inv *inventory) state() InventoryState {
+	img := inv.images.applied.Load() // loaded first, so that the other values are at least as new
+	waiting, changes := inv.get()
+	changes += inv.dirs.changes() // neither count decreases, so every event increases the sum
+	return InventoryState{Image: img, Generation: changes, Awaiting: waiting, Strays: inv.dirs.anyStrays()}
 }
 
-// generation returns the sum of changes, the changes to strays, and the directory failures. These counters never
-// decrease, so every event increases the sum.
-func (m *Manager) generation(changes uint64) uint64 {
-	for _, d := range m.dirs {
+// changes counts the changes to strays and the directory failures. It never decreases.
+func (ds *directories) changes() (n uint64) {
+	for _, d := range ds.all {
 		if d.strays != nil {
-			changes += d.strays.Changes()
+			n += d.strays.Changes()
 		}
 		if d.err() != nil {
-			changes++
+			n++
 		}
 	}
-	return changes
+	return n
 }
 
-func (m *Manager) anyStrays() bool {
-	return slices.ContainsFunc(m.online(), func(d *directory) bool { return d.strays.Any() })
+func (ds *directories) anyStrays() bool {
+	return slices.ContainsFunc(ds.online(), func(d *directory) bool { return d.strays.Any() })
 }
 
-// notifyInventory calls Config.InventoryChanged if the generation changed, this broker's registration changed, or a new
+// notify calls Config.InventoryChanged if the generation changed, this broker's registration changed, or a new
 // controller became active. A new controller does not have the earlier reports.
-func (m *Manager) notifyInventory(d *fsm.Delta) {
-	_, changes := m.inventory.get()
-	generation := m.generation(changes)
-	mine := func(b fsm.BrokerDelta) bool { return b.ID == m.cfg.NodeID }
-	if generation != m.notifiedGeneration || d.Claimed || slices.ContainsFunc(d.Brokers, mine) {
-		m.notifiedGeneration = generation
-		m.cfg.InventoryChanged()
+func (inv *inventory) notify(d *fsm.Delta) {
+	_, changes := inv.get()
+	generation := changes + inv.dirs.changes()
+	mine := func(b fsm.BrokerDelta) bool { return b.ID == inv.self }
+	if generation != inv.notifiedGeneration || d.Claimed || slices.ContainsFunc(d.Brokers, mine) {
+		inv.notifiedGeneration = generation
+		inv.onChange()
 	}
 }
 
@@ -174,35 +185,39 @@ func (m *Manager) notifyInventory(d *fsm.Delta) {
 //
 // The log of a waiting partition cannot grow, because its role was stopped before the wait began.
 func (m *Manager) Inventory(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error) {
-	waiting, _ := m.inventory.get()
-	held := m.partitions.all()
+	return m.inventory.report(also)
+}
+
+func (inv *inventory) report(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error) {
+	waiting, _ := inv.get()
+	held := inv.partitions.all()
 	list := []*controllerv1.ReplicaInventory{}
 	add := func(id fsm.PartitionID, r *controllerv1.ReplicaInventory) {
-		r.MovedTo = m.inventory.movedTo(id)
+		r.MovedTo = inv.movedTo(id)
 		list = append(list, r)
 	}
 	for _, p := range held {
 		late := also(p.id)
-		if r := m.inventory.savedLate(p.id, late); r != nil {
+		if r := inv.savedLate(p.id, late); r != nil {
 			list = append(list, r)
-		} else if m.comparesLogs(p) {
+		} else if inv.comparesLogs(p) {
 			add(p.id, p.electionInventory())
 		} else if waiting > 0 || late || p.leaderless() {
 			add(p.id, p.inventory())
 		}
 	}
-	for _, id := range m.partitions.unopenedIDs() {
-		if waiting > 0 || also(id) || m.images.withoutLeader(id) {
+	for _, id := range inv.partitions.unopenedIDs() {
+		if waiting > 0 || also(id) || inv.images.withoutLeader(id) {
 			add(id, unreadableInventory(id))
 		}
 	}
-	for _, d := range m.online() {
+	for _, d := range inv.dirs.online() {
 		strays, err := d.strays.List()
 		if err != nil {
 			return nil, openFailed(d, err)
 		}
 		for _, st := range strays {
-			if r := m.strayInventory(d, st); r != nil {
+			if r := d.strayInventory(st); r != nil {
 				add(st.ID, r)
 			}
 		}
@@ -219,20 +234,20 @@ func unreadableInventory(id fsm.PartitionID) *controllerv1.ReplicaInventory {
 
 // comparesLogs reports whether the partition may need an unclean election. Partitions that wait after a restore do not
 // count: they can be millions, and their election needs the earlier leader epochs of few logs.
-func (m *Manager) comparesLogs(p *Partition) bool {
+func (inv *inventory) comparesLogs(p *Partition) bool {
 	if !p.leaderless() {
 		return false
 	}
-	part, ok := m.images.latest.Load().Partition(p.id)
+	part, ok := inv.images.latest.Load().Partition(p.id)
 	return ok && !part.AwaitingInventory
 }
 
 // maybeSaveLate handles a leader that was elected before this broker sent its inventory. It saves the log's offsets
 // before the follower truncates, so that the controller can show how many records were lost.
-func (m *Manager) maybeSaveLate(p *Partition, img *fsm.Image) {
+func (inv *inventory) maybeSaveLate(p *Partition, img *fsm.Image) {
 	e, ok := img.RecoveryElection(p.id)
-	if ok && LateIn(e, m.cfg.NodeID) {
-		m.inventory.saveLate(p)
+	if ok && LateIn(e, inv.self) {
+		inv.saveLate(p)
 	}
 }
 
@@ -296,14 +311,14 @@ func (p *Partition) addEarlierEpochs(r *controllerv1.ReplicaInventory) {
 
 // strayInventory describes a stray, or returns nil if it was just purged. If its log is unreadable, the result has the
 // topic but no offsets.
-func (m *Manager) strayInventory(d *directory, st stray.Stray) *controllerv1.ReplicaInventory {
+func (d *directory) strayInventory(st stray.Stray) *controllerv1.ReplicaInventory {
 	s, err := d.strays.Inspect(st.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	unread := err != nil
 	if unread {
-		m.logger.Warn("cannot read the log of a stray replica", "stray", st.Name, "error", err)
+		d.logger.Warn("cannot read the log of a stray replica", "stray", st.Name, "error", err)
 		s = partlog.Summary{LastEpoch: partlog.NoEpoch, GreatestEpoch: partlog.NoEpoch}
 	}
 	about := &controllerv1.StrayReplica{

@@ -27,7 +27,8 @@ const (
 type controllerLink struct {
 	self        int32
 	brokerEpoch func() int64
-	alter       func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
+	alter       func(context.Context, *controllerv1.AlterPartitionsRequest) (
+		*controllerv1.AlterPartitionsResponse, error)
 }
 
 // proposer sends ISR proposals to the active controller in batches, one request at a time, like Kafka's

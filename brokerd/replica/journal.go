@@ -48,6 +48,8 @@ type JournalConfig struct {
 type directoryJournal struct {
 	// Journal is nil if the directory was offline at startup.
 	*partlog.Journal
+	// bytes is JournalConfig.Bytes.
+	bytes int64
 	// flushes counts the fsyncs of logs in this interval. wanted receives a value when it reaches afterFlushes.
 	flushes      atomic.Int64
 	afterFlushes int64
@@ -104,15 +106,15 @@ func journalOptions(path string, log partlog.Options) partlog.JournalOptions {
 }
 
 // openJournal replays the journal of d. It runs before any log of d is opened.
-func (m *Manager) openJournal(d *directory) error {
-	j, replayed, err := partlog.OpenJournal(journalOptions(d.Path, m.cfg.Log))
+func (d *directory) openJournal(cfg JournalConfig, log partlog.Options) error {
+	j, replayed, err := partlog.OpenJournal(journalOptions(d.Path, log))
 	if errors.Is(err, partlog.ErrNoSpace) {
 		return fmt.Errorf("%w; the journal has acknowledged records, so do not delete it: free some space, for example in %s/, and start again", err, stray.Dir)
 	} else if err != nil {
 		return err
 	}
 	d.journal.Journal, d.journal.wanted = j, make(chan struct{}, 1)
-	d.journal.afterFlushes = cmp.Or(m.cfg.Journal.AfterFlushes, journalAfterFlushes)
+	d.journal.bytes, d.journal.afterFlushes = cfg.Bytes, cmp.Or(cfg.AfterFlushes, journalAfterFlushes)
 	d.watchJournal()
 	d.reportReplay(replayed)
 	return nil
@@ -146,7 +148,7 @@ func (j *directoryJournal) countFlush() {
 
 // runJournal creates the journal of d when it is needed, and runs its checkpoints. Each directory has its own goroutine,
 // because both take long.
-func (m *Manager) runJournal(ctx context.Context, d *directory) {
+func (d *directory) runJournal(ctx context.Context) {
 	tick, watch := time.NewTicker(journalInterval), time.NewTicker(journalWatchInterval)
 	defer tick.Stop()
 	defer watch.Stop()
@@ -155,66 +157,66 @@ func (m *Manager) runJournal(ctx context.Context, d *directory) {
 		case <-ctx.Done():
 			return
 		case <-d.journal.wanted:
-			m.maybeCreateJournal(ctx, d)
+			d.maybeCreateJournal(ctx)
 		case <-d.journal.CheckpointDue():
-			m.checkpointJournal(d)
+			d.checkpointJournal()
 		case <-watch.C:
-			m.maybeRetireJournal(d)
+			d.maybeRetireJournal()
 		case <-tick.C:
 			d.journal.flushes.Store(0)
-			m.checkpointJournal(d)
+			d.checkpointJournal()
 		}
 	}
 }
 
 // maybeCreateJournal creates the file of a journal that has none. After a failure the logs keep their own fsyncs, and the
 // next busy interval tries again.
-func (m *Manager) maybeCreateJournal(ctx context.Context, d *directory) {
+func (d *directory) maybeCreateJournal(ctx context.Context) {
 	if d.journal.Ready() {
 		return
 	}
 	free := d.space.free.Load()
-	bytes := cmp.Or(m.cfg.Journal.Bytes, min(free/journalShare, journalBytesMax))
+	bytes := cmp.Or(d.journal.bytes, min(free/journalShare, journalBytesMax))
 	err := fmt.Errorf("%d bytes are free, want at least %d", max(free, 0), journalBytesMin*journalShare)
-	if m.cfg.Journal.Bytes > 0 || bytes >= journalBytesMin {
+	if d.journal.bytes > 0 || bytes >= journalBytesMin {
 		err = d.journal.Create(ctx, bytes)
 	}
 	if err == nil {
 		d.watchJournal()
 		d.journal.absence.Store(nil)
-		m.logger.Info("journal created", "dir", d.Path, "bytes", bytes)
+		d.logger.Info("journal created", "dir", d.Path, "bytes", bytes)
 	} else if ctx.Err() == nil && d.journal.absence.Swap(new(err.Error())) == nil {
-		m.logger.Warn("cannot create the journal; durable partitions are safe, but each needs its own fsyncs", "dir", d.Path, "error", err)
+		d.logger.Warn("cannot create the journal; durable partitions are safe, but each needs its own fsyncs", "dir", d.Path, "error", err)
 	}
 }
 
 // maybeRetireJournal stops using a journal whose file was deleted or replaced, and flushes the logs that depend on it. Writes
 // to the open file would still succeed, but no start could replay them.
-func (m *Manager) maybeRetireJournal(d *directory) {
+func (d *directory) maybeRetireJournal() {
 	err := d.journal.pathWatch.Check()
 	if !errors.Is(err, disk.ErrGone) {
 		return
 	}
 	if d.journal.absence.Swap(new(err.Error()+"; restart the broker")) == nil {
-		m.logger.Warn("the journal is gone; each durable partition needs its own fsyncs until the broker restarts", "dir", d.Path, "error", err)
+		d.logger.Warn("the journal is gone; each durable partition needs its own fsyncs until the broker restarts", "dir", d.Path, "error", err)
 	}
 	for range 2 { // both halves; the next call covers a commit that is still running
-		m.checkpointJournal(d)
+		d.checkpointJournal()
 	}
 }
 
-func (m *Manager) checkpointJournal(d *directory) {
+func (d *directory) checkpointJournal() {
 	begun := time.Now()
 	if done, err := d.journal.Checkpoint(); err != nil {
 		d.fail(err)
 	} else if done {
-		m.counters.checkpoints.observe(begun)
+		d.counters.checkpoints.observe(begun)
 	}
 }
 
 // closeJournals closes the journals. The logs must be closed. The journal of a failed directory stays for the next start.
-func (m *Manager) closeJournals() (err error) {
-	for _, d := range m.dirs {
+func (ds *directories) closeJournals() (err error) {
+	for _, d := range ds.all {
 		if d.err() == nil {
 			err = errors.Join(err, d.journal.Close())
 		} else if d.journal.Journal != nil {

@@ -42,8 +42,8 @@ func (m *Manager) LogDirs(wanted func(topic string, partition int32) bool) []Log
 			held[p.dir] = append(held[p.dir], p)
 		}
 	}
-	list := make([]LogDir, 0, len(m.dirs))
-	for _, d := range m.dirs {
+	list := make([]LogDir, 0, len(m.dirs.all))
+	for _, d := range m.dirs.all {
 		list = append(list, d.describe(held[d]))
 	}
 	return list

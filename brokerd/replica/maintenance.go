@@ -21,14 +21,27 @@ const reclaimInterval = 2 * time.Second
 // drops a lost follower only at the first check after a write, and a transaction writes to several partitions in turn.
 const LagChecks = 6
 
-// runMaintenance runs the periodic tasks: shrinking ISRs, checkpointing high watermarks, and deleting expired segments
+// upkeep does the periodic work on the replicas, on one goroutine.
+type upkeep struct {
+	// lagMax and the intervals are from Config.
+	lagMax, checkpointInterval, retentionInterval time.Duration
+
+	images     *images
+	partitions *partitionSet
+	dirs       *directories
+	strays     *strayKeeper
+	proposer   *proposer
+	logger     hclog.Logger
+}
+
+// run does the periodic tasks: shrinking ISRs, checkpointing high watermarks, and deleting expired segments
 // and strays.
-func (m *Manager) runMaintenance(ctx context.Context) {
-	lag := time.NewTicker(m.cfg.LagMax / LagChecks)
+func (u *upkeep) run(ctx context.Context) {
+	lag := time.NewTicker(u.lagMax / LagChecks)
 	defer lag.Stop()
-	checkpoint := time.NewTicker(m.cfg.CheckpointInterval)
+	checkpoint := time.NewTicker(u.checkpointInterval)
 	defer checkpoint.Stop()
-	retain := time.NewTicker(m.cfg.RetentionInterval)
+	retain := time.NewTicker(u.retentionInterval)
 	defer retain.Stop()
 	purge := time.NewTicker(strayInterval)
 	defer purge.Stop()
@@ -39,59 +52,59 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-lag.C:
-			m.shrinkAll()
+			u.shrinkAll()
 		case <-checkpoint.C:
-			logIfError(m.logger, "cannot write the high watermark checkpoint", m.checkpoint())
-			if len(m.GivenUp()) > 0 {
-				m.listGivenUp()
+			logIfError(u.logger, "cannot write the high watermark checkpoint", u.checkpoint())
+			if len(u.strays.givenUpTails()) > 0 {
+				u.strays.listGivenUp()
 			}
-			m.relieveDisks(time.Now())
-			if slices.ContainsFunc(m.online(), m.lowOnSpace) {
-				m.purge()
+			u.strays.relieveDisks(time.Now())
+			if slices.ContainsFunc(u.dirs.online(), u.strays.lowOnSpace) {
+				u.strays.purge()
 			}
 		case now := <-retain.C:
-			m.retainAll(now)
+			u.retainAll(now)
 		case <-reclaim.C:
-			if slices.ContainsFunc(m.online(), func(d *directory) bool { return d.space.short() }) {
-				m.retainWhere(time.Now(), func(p *Partition) bool { return p.dir.space.short() })
+			if slices.ContainsFunc(u.dirs.online(), func(d *directory) bool { return d.space.short() }) {
+				u.retainWhere(time.Now(), func(p *Partition) bool { return p.dir.space.short() })
 			}
 		case <-purge.C:
-			m.purge()
-		case <-m.purgeWake:
-			m.purge()
+			u.strays.purge()
+		case <-u.strays.wake:
+			u.strays.purge()
 		}
 	}
 }
 
 // purge deletes strays, and requests a new inventory report if any were deleted.
-func (m *Manager) purge() {
-	m.recordLosses()
-	defer m.listGivenUp()
-	before := m.generation(0)
-	logIfError(m.logger, "cannot delete stray replicas", m.purgeStrays(time.Now()))
-	if m.generation(0) != before {
-		m.cfg.InventoryChanged()
+func (k *strayKeeper) purge() {
+	k.recordLosses()
+	defer k.listGivenUp()
+	before := k.dirs.changes()
+	logIfError(k.logger, "cannot delete stray replicas", k.purgeAt(time.Now()))
+	if k.dirs.changes() != before {
+		k.inventoryChanged()
 	}
 }
 
 // lowOnSpace reports whether d has less than log.stray.free.bytes.min free. Producers can fill that space long before
 // strayInterval has passed. If the measurement fails, the next regular purge reports the error.
-func (m *Manager) lowOnSpace(d *directory) bool {
+func (k *strayKeeper) lowOnSpace(d *directory) bool {
 	free, err := d.freeBytes()
-	return err == nil && free < m.strayFreeBytesMin(d)
+	return err == nil && free < k.freeBytesMinIn(d)
 }
 
-// strayFreeBytesMin returns the free space below which strays are deleted early. Unless that is turned off, they are
+// freeBytesMinIn returns the free space below which strays are deleted early. Unless that is turned off, they are
 // deleted before producers are refused.
-func (m *Manager) strayFreeBytesMin(d *directory) int64 {
-	if m.cfg.StrayFreeBytesMin < 0 {
-		return m.cfg.StrayFreeBytesMin
+func (k *strayKeeper) freeBytesMinIn(d *directory) int64 {
+	if k.freeBytesMin < 0 {
+		return k.freeBytesMin
 	}
-	return max(m.cfg.StrayFreeBytesMin, d.space.resumeAt())
+	return max(k.freeBytesMin, d.space.resumeAt())
 }
 
-// purgeSoon makes runMaintenance check the strays now. It does not block.
-func (m *Manager) purgeSoon() { signal(m.purgeWake) }
+// purgeSoon makes upkeep.run check the strays now. It does not block.
+func (k *strayKeeper) purgeSoon() { signal(k.wake) }
 
 // signal wakes the reader of a channel with one slot. It does not block.
 func signal(wake chan<- struct{}) {
@@ -110,9 +123,9 @@ func logIfError(logger hclog.Logger, what string, err error) {
 
 // shrinkAll proposes to remove lagging followers from the ISRs. It needs a timer, because a stopped follower sends no
 // request that could trigger the check.
-func (m *Manager) shrinkAll() {
+func (u *upkeep) shrinkAll() {
 	offers := 0
-	for p := range sleep.Spread(m.partitions.all()) {
+	for p := range sleep.Spread(u.partitions.all()) {
 		proposal, ok := p.shrink()
 		switch {
 		case !ok:
@@ -120,12 +133,12 @@ func (m *Manager) shrinkAll() {
 		case proposal.offersLeadership:
 			offers++
 		default:
-			m.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
+			u.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
 		}
-		m.proposer.propose(p, proposal)
+		u.proposer.propose(p, proposal)
 	}
 	if offers > 0 {
-		m.logger.Warn("no in-sync follower fetches; offering the leadership", "partitions", offers,
+		u.logger.Warn("no in-sync follower fetches; offering the leadership", "partitions", offers,
 			"fix", "check this broker's network, and run `skiff doctor`")
 	}
 }

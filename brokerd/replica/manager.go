@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -135,98 +134,76 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Manager owns the replicas of this broker, like Kafka's ReplicaManager.
+// Manager owns the replicas of this broker, like Kafka's ReplicaManager. It applies metadata and takes requests. The
+// rest is the work of its parts, and none of them can reach the Manager. Its fields do not change after Open.
 type Manager struct {
-	cfg         Config
-	logger      hclog.Logger
-	images      *images
-	partitions  *partitionSet
+	cfg    Config
+	logger hclog.Logger
+
+	// The state that the other parts share.
+	images     *images
+	partitions *partitionSet
+	dirs       *directories
+	counters   *counters
+	// transacting has the led partitions that may have open transactions as its keys.
+	transacting *sync.Map
+
+	// Replication.
 	contacts    *contacts
 	throttles   *throttles
+	proposer    *proposer
 	fetchServer *fetchServer
-	// dirs lists the log directories. The slice does not change after Open.
-	dirs      []*directory
-	inventory inventoryTracker
-	misplaced misplacedSet
-	fetchers  *fetchers
-	proposer  *proposer
+	fetchers    *fetchers
+
+	// Logs and disks.
+	strays    *strayKeeper
 	repairs   *repairs
-	counters  counters
-	removals  removals
-	// transacting has the led partitions that may have open transactions as its keys.
-	transacting sync.Map
-	// broken queues failed directories for watchDirectories, which forwards them to failures once their replicas are
-	// stopped. Both channels have one slot for each directory.
-	broken   <-chan *directory
-	failures chan DirectoryFailure
-	// purgeWake signals runMaintenance to check the strays.
-	purgeWake chan struct{}
-	// spaceChanges is space.changes of all directories.
-	spaceChanges atomic.Int64
-	// givenUp is the result of GivenUp. runMaintenance replaces it.
-	givenUp atomic.Pointer[[]stray.Tail]
+	misplaced *misplacedSet
+	opener    *opener
+	inventory *inventory
+	restore   *restore
+	watcher   *directoryWatcher
+	upkeep    *upkeep
+	cleaner   *cleaner
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
-	// largeTails is tailStore.large.
-	largeTails chan func(context.Context)
-
-	// The following fields are owned by the goroutine that calls Apply.
-	//
-	// checkpointed holds the high watermarks read at startup, until the logs are open.
-	checkpointed map[fsm.PartitionID]int64
-	// firstDelta is true while the first delta of a lineage is applied.
-	firstDelta bool
-	// continuesPast is false if the logs may have leader epochs of other metadata, for example after a restore.
-	continuesPast bool
-	// unconfirmed is true from a restore until its confirmation has been handled.
-	unconfirmed bool
-	// paused lists the followers that must not fetch until the restore is confirmed; see maybePause.
-	paused []*Partition
-	// notifiedGeneration is the inventory generation at the last call of notifyInventory.
-	notifiedGeneration uint64
-	openRetries        openRetries
-
-	// mu guards losses and directory.replicas.
-	mu sync.Mutex
-	// losses waits for recordLosses. A partition adds at most one while its log is open.
-	losses []loss
 }
 
 // Open prepares the log directories and starts the manager's goroutines. Logs are opened by the first Apply. Open
 // returns ErrStorage if the only directory fails, and a *DoubleReplicaError if a replica exists in two directories.
 func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
-	m := &Manager{
-		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
-		largeTails: make(chan func(context.Context)),
-		partitions: newPartitionSet(), images: &images{trusted: cfg.Trusted, static: cfg.Static, lagMax: cfg.LagMax},
-		repairs: &repairs{
-			wake: make(chan struct{}, 1), unchecked: make(chan uncheckedRegion, uncheckedMax),
-			due: map[fsm.PartitionID]offsetRange{}, copying: map[fsm.PartitionID]int64{},
-		},
-	}
-	m.contacts = &contacts{
-		self: cfg.NodeID, fetchWaitMax: cfg.FetchWaitMax, images: m.images, partitions: m.partitions, logger: m.logger,
-	}
-	m.cfg.Log.Suspect = m.repairs.suspect
-	if err := m.openDirectories(); err != nil {
+	counters := &counters{}
+	dirs, err := openDirectories(cfg, counters)
+	if err != nil {
 		return nil, err
 	}
-	m.checkpointed = m.checkpointedHighs()
 	ctx, stop := context.WithCancel(context.Background())
-	m.stop = stop
+	m := &Manager{
+		cfg: cfg, logger: cfg.Logger, stop: stop, dirs: dirs, counters: counters, transacting: &sync.Map{},
+		images: &images{trusted: cfg.Trusted, static: cfg.Static, lagMax: cfg.LagMax}, partitions: newPartitionSet(),
+	}
+	m.strays = &strayKeeper{
+		self: cfg.NodeID, age: cfg.StrayAge, freeBytesMin: cfg.StrayFreeBytesMin,
+		images: m.images, partitions: m.partitions, dirs: dirs, logger: m.logger,
+		inventoryChanged: cfg.InventoryChanged, wake: make(chan struct{}, 1),
+	}
 	m.assembleReplication(ctx)
-	m.running.Go(func() { m.proposer.run(ctx) })
-	m.running.Go(func() { m.runMaintenance(ctx) })
-	m.running.Go(func() { m.runRepairs(ctx) })
-	m.running.Go(func() { m.cleanLogs(ctx) })
-	m.running.Go(func() { m.copyLargeTails(ctx) })
-	m.running.Go(func() { m.contacts.watchIsolation(ctx) })
-	m.running.Go(func() { m.watchDirectories(ctx) })
-	for _, d := range m.online() {
+	m.assembleStorage()
+	largeTails := make(chan func(context.Context))
+	for _, d := range dirs.all {
+		d.host = m.newHost(d, largeTails)
+	}
+	for _, run := range []func(context.Context){
+		m.proposer.run, m.upkeep.run, m.repairs.run, m.cleaner.run, m.contacts.watchIsolation, m.watcher.run,
+	} {
+		m.running.Go(func() { run(ctx) })
+	}
+	m.running.Go(func() { copyLargeTails(ctx, largeTails) })
+	for _, d := range dirs.online() {
 		m.running.Go(func() { d.watchSpace(ctx) })
-		m.running.Go(func() { m.runJournal(ctx, d) })
+		m.running.Go(func() { d.runJournal(ctx) })
 	}
 	return m, nil
 }
@@ -234,7 +211,10 @@ func Open(cfg Config) (*Manager, error) {
 // assembleReplication creates the parts that move records between brokers. The fetchers run until ctx ends.
 func (m *Manager) assembleReplication(ctx context.Context) {
 	cfg := &m.cfg
-	m.proposer = newProposer(controllerLink{cfg.NodeID, cfg.BrokerEpoch, cfg.Alter}, m.images, &m.counters, m.logger)
+	m.contacts = &contacts{
+		self: cfg.NodeID, fetchWaitMax: cfg.FetchWaitMax, images: m.images, partitions: m.partitions, logger: m.logger,
+	}
+	m.proposer = newProposer(controllerLink{cfg.NodeID, cfg.BrokerEpoch, cfg.Alter}, m.images, m.counters, m.logger)
 	m.throttles = &throttles{self: cfg.NodeID, images: m.images, copiesOut: newPacer(), copiesIn: newPacer()}
 	m.fetchServer = &fetchServer{
 		lagMax: cfg.LagMax, fetchWaitMax: cfg.FetchWaitMax, sessions: map[int32][]*FetchSession{},
@@ -243,9 +223,42 @@ func (m *Manager) assembleReplication(ctx context.Context) {
 	m.fetchers = newFetchers(ctx, &fetcherConfig{
 		self: cfg.NodeID, brokerEpoch: cfg.BrokerEpoch, listener: cfg.Listener, dial: cfg.Dial, security: cfg.Security,
 		waitMax: cfg.FetchWaitMax, memory: cfg.FetchMemory, fetchWait: m.contacts.fetchWait,
-		oneDirectory: len(m.dirs) == 1, spaceChanges: &m.spaceChanges, purgeSoon: m.purgeSoon,
-		images: m.images, partitions: m.partitions, throttles: m.throttles, counters: &m.counters, logger: m.logger,
+		oneDirectory: len(m.dirs.all) == 1, spaceChanges: &m.dirs.spaceChanges, purgeSoon: m.strays.purgeSoon,
+		images: m.images, partitions: m.partitions, throttles: m.throttles, counters: m.counters, logger: m.logger,
 	})
+}
+
+// assembleStorage creates the parts that open, repair, report and shrink the logs.
+func (m *Manager) assembleStorage() {
+	cfg := &m.cfg
+	m.repairs = &repairs{
+		controller: m.proposer.controller, images: m.images, partitions: m.partitions, purgeSoon: m.strays.purgeSoon,
+		logger: m.logger, wake: make(chan struct{}, 1), unchecked: make(chan uncheckedRegion, uncheckedMax),
+		due: map[fsm.PartitionID]offsetRange{}, copying: map[fsm.PartitionID]int64{},
+	}
+	m.misplaced = &misplacedSet{oneDirectory: len(m.dirs.all) == 1, onChange: cfg.Misplaced}
+	m.opener = &opener{
+		self: cfg.NodeID, log: cfg.Log, images: m.images, partitions: m.partitions, dirs: m.dirs, logger: m.logger,
+		misplaced: m.misplaced, purgeSoon: m.strays.purgeSoon, checkpointed: m.dirs.checkpointedHighs(),
+	}
+	m.opener.log.Suspect = m.repairs.suspect
+	m.inventory = &inventory{
+		self: cfg.NodeID, images: m.images, partitions: m.partitions, dirs: m.dirs, onChange: cfg.InventoryChanged,
+	}
+	m.restore = &restore{self: cfg.NodeID, dirs: m.dirs, startFetching: m.fetchers.assign, logger: m.logger}
+	m.watcher = &directoryWatcher{
+		dirs: m.dirs, partitions: m.partitions, stopFetching: m.fetchers.release,
+		failures: make(chan DirectoryFailure, len(m.dirs.all)),
+	}
+	m.upkeep = &upkeep{
+		lagMax: cfg.LagMax, checkpointInterval: cfg.CheckpointInterval, retentionInterval: cfg.RetentionInterval,
+		images: m.images, partitions: m.partitions, dirs: m.dirs, strays: m.strays, proposer: m.proposer,
+		logger: m.logger,
+	}
+	m.cleaner = &cleaner{
+		self: cfg.NodeID, interval: cfg.CleanInterval, memory: cfg.CleanMemory, bytesPerSecond: cfg.CleanBytesPerSecond,
+		images: m.images, partitions: m.partitions, counters: m.counters, logger: m.logger,
+	}
 }
 
 // Close stops replication, writes the high watermarks and closes all logs. Logs in online directories are marked clean,
@@ -258,8 +271,8 @@ func (m *Manager) Close() error {
 	}
 	m.stopGoroutines()
 	held := m.partitions.all()
-	err := m.checkpoint()
-	return errors.Join(err, closeAll(held), m.closeJournals())
+	err := m.upkeep.checkpoint()
+	return errors.Join(err, closeAll(held), m.dirs.closeJournals())
 }
 
 // closersMax is the number of logs that are closed in parallel. Closing a log mostly waits for fsync, and the file
@@ -298,7 +311,7 @@ func (m *Manager) stopGoroutines() {
 	m.stop()
 	m.fetchers.wait()
 	m.running.Wait()
-	for _, d := range m.dirs {
+	for _, d := range m.dirs.all {
 		d.committer.stop()
 	}
 }

@@ -190,10 +190,10 @@ func TestADeletedReplicaIsKeptForADay(t *testing.T) {
 	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 1 || away[0] != stray.PartitionName(id)+"@1.5" {
 		t.Fatalf("partitions %v, stray %v", in, away)
 	}
-	if err := s.purgeStrays(time.Now().Add(23 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
+	if err := s.strays.purgeAt(time.Now().Add(23 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
 		t.Fatalf("purged before its time: %v", err)
 	}
-	if err := s.purgeStrays(time.Now().Add(25 * time.Hour)); err != nil || len(s.files("stray")) != 0 {
+	if err := s.strays.purgeAt(time.Now().Add(25 * time.Hour)); err != nil || len(s.files("stray")) != 0 {
 		t.Fatalf("kept after its time: %v", err)
 	}
 }
@@ -234,7 +234,7 @@ func TestUntrustedMetadataDeletesNothing(t *testing.T) {
 	if in, away := s.files("partitions"), s.files("stray"); len(in) != 1 || len(away) != 0 {
 		t.Fatalf("I22: partitions %v, stray %v", in, away)
 	}
-	if err := s.purgeStrays(time.Now().Add(48 * time.Hour)); err != nil {
+	if err := s.strays.purgeAt(time.Now().Add(48 * time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	s.untrusted.Store(false)
@@ -269,7 +269,7 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 		}
 	}
 	s.restart()
-	if err := s.purgeStrays(time.Now().Add(1000 * time.Hour)); err != nil {
+	if err := s.strays.purgeAt(time.Now().Add(1000 * time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	if len(s.files("partitions")) != 1 || len(s.files("stray")) != 1 {

@@ -19,10 +19,14 @@ type Place struct {
 // misplacedSet holds the replicas whose directory is missing or wrong in the metadata. The broker reports them, because
 // the controller must know which replicas go offline when a directory fails (KIP-858).
 type misplacedSet struct {
+	oneDirectory bool
+	// onChange is Config.Misplaced.
+	onChange func()
+
 	mu sync.Mutex
 	// mu guards the following.
 	set map[fsm.PartitionID]fsm.UUID
-	// changed is true if an entry was added or updated since the last resetChanged.
+	// changed is true if an entry was added or updated since the last notify.
 	changed bool
 }
 
@@ -48,54 +52,51 @@ func (s *misplacedSet) forget(id fsm.PartitionID) {
 	delete(s.set, id)
 }
 
-// resetChanged returns the changed flag and clears it.
-func (s *misplacedSet) resetChanged() bool {
+// notify calls onChange if there is something new to report.
+func (s *misplacedSet) notify() {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	changed := s.changed
 	s.changed = false
-	return changed
+	s.mu.Unlock()
+	if changed {
+		s.onChange()
+	}
 }
 
-// checkAssignment compares an open replica's directory with the one in the metadata. A broker with a single directory
+// check compares an open replica's directory with the one in the metadata. A broker with a single directory
 // reports nothing for unassigned replicas, because it exits when that directory fails.
-func (m *Manager) checkAssignment(p *Partition, assigned fsm.UUID) {
-	if len(m.dirs) == 1 && assigned == fsm.UnassignedDirectory {
-		m.misplaced.forget(p.id)
+func (s *misplacedSet) check(p *Partition, assigned fsm.UUID) {
+	if s.oneDirectory && assigned == fsm.UnassignedDirectory {
+		s.forget(p.id)
 		return
 	}
-	m.misplaced.note(p.id, p.dir.ID, assigned)
+	s.note(p.id, p.dir.ID, assigned)
 }
 
-// recordOpenFailure arranges for an unopened replica to be reported as offline or lost. If the process ran out of file
+// recordFailure arranges for an unopened replica to be reported as offline or lost. If the process ran out of file
 // descriptors or disk space, it also schedules a retry.
-func (m *Manager) recordOpenFailure(c fsm.LocalPartition, err error) {
+func (o *opener) recordFailure(c fsm.LocalPartition, err error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
-	if (outOfFiles(err) || errors.Is(err, ErrNoSpace)) && !slices.Contains(m.openRetries.ids, id) {
-		m.openRetries.ids = append(m.openRetries.ids, id)
+	if outOfFiles(err) || errors.Is(err, ErrNoSpace) {
+		o.retryLater(id)
 	}
 	var failed *openError
 	if errors.As(err, &failed) && !failed.at.IsZero() {
-		m.misplaced.note(id, failed.at, m.assigned(c))
+		o.misplaced.note(id, failed.at, c.New.DirectoryOf(o.self))
 	} else {
-		m.misplaced.forget(id)
-	}
-}
-
-// notifyMisplaced calls Config.Misplaced if there is something new to report.
-func (m *Manager) notifyMisplaced() {
-	if m.misplaced.resetChanged() {
-		m.cfg.Misplaced()
+		o.misplaced.forget(id)
 	}
 }
 
 // Misplaced returns the replicas whose directory is missing or wrong in the metadata, sorted by partition. It is safe
 // for concurrent use and does not block.
-func (m *Manager) Misplaced() []Place {
-	m.misplaced.mu.Lock()
-	defer m.misplaced.mu.Unlock()
-	list := make([]Place, 0, len(m.misplaced.set))
-	for id, dir := range m.misplaced.set {
+func (m *Manager) Misplaced() []Place { return m.misplaced.list() }
+
+func (s *misplacedSet) list() []Place {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := make([]Place, 0, len(s.set))
+	for id, dir := range s.set {
 		list = append(list, Place{ID: id, Directory: dir})
 	}
 	slices.SortFunc(list, func(a, b Place) int {
@@ -106,12 +107,14 @@ func (m *Manager) Misplaced() []Place {
 
 // Placed drops replicas whose directory the controller has recorded or rejected. A replica that has moved again since
 // the report stays in the set.
-func (m *Manager) Placed(list ...Place) {
-	m.misplaced.mu.Lock()
-	defer m.misplaced.mu.Unlock()
+func (m *Manager) Placed(list ...Place) { m.misplaced.placed(list) }
+
+func (s *misplacedSet) placed(list []Place) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, p := range list {
-		if m.misplaced.set[p.ID] == p.Directory {
-			delete(m.misplaced.set, p.ID)
+		if s.set[p.ID] == p.Directory {
+			delete(s.set, p.ID)
 		}
 	}
 }

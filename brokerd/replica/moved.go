@@ -29,12 +29,12 @@ type movedStray struct {
 }
 
 // noteMoved records a new stray if its partition has moved.
-func (m *Manager) noteMoved(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
+func (k *strayKeeper) noteMoved(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
 	if past == nil || past.Lineage().ID != img.Lineage().ID {
 		return
 	}
 	was, _ := past.Partition(id)
-	if _, exists := img.Partition(id); exists && slices.Contains(was.ISR, m.cfg.NodeID) {
+	if _, exists := img.Partition(id); exists && slices.Contains(was.ISR, k.self) {
 		name := stray.Name{ID: id, Lineage: img.Lineage().ID.Number, Offset: img.AppliedOffset()}
 		d.moved.Store(name, movedStray{lineage: img.Lineage().ID, leaderEpoch: was.LeaderEpoch, at: time.Now()})
 	}
@@ -47,16 +47,16 @@ func (s movedStray) isSpare(img *fsm.Image, id fsm.PartitionID) bool {
 }
 
 // purgeMoved deletes the spare strays of a directory that needs relief, and reports whether there were any.
-func (m *Manager) purgeMoved(d *directory, now time.Time) (deleted bool, err error) {
-	needsRelief := m.cfg.StrayFreeBytesMin >= 0 && d.space.free.Load() < d.space.total.Load()/movedFreeShare
+func (k *strayKeeper) purgeMoved(d *directory, now time.Time) (deleted bool, err error) {
+	needsRelief := k.freeBytesMin >= 0 && d.space.free.Load() < d.space.total.Load()/movedFreeShare
 	for key, value := range d.moved.Range {
 		name, s := key.(stray.Name), value.(movedStray)
 		switch age := now.Sub(s.at); {
-		case age > m.cfg.StrayAge:
+		case age > k.age:
 			d.moved.Delete(name)
-		case needsRelief && age >= movedAgeMin && m.images.mayDelete() && s.isSpare(m.images.latest.Load(), name.ID):
+		case needsRelief && age >= movedAgeMin && k.images.mayDelete() && s.isSpare(k.images.latest.Load(), name.ID):
 			d.moved.Delete(name)
-			end := m.removals.begin()
+			end := k.removals.begin()
 			failed := d.strays.Discard(name, "the partition has moved, and the disk is 80 % full")
 			end()
 			if err = errors.Join(err, failed); failed == nil {
@@ -68,11 +68,11 @@ func (m *Manager) purgeMoved(d *directory, now time.Time) (deleted bool, err err
 }
 
 // relieveDisks runs purgeMoved for every online directory.
-func (m *Manager) relieveDisks(now time.Time) {
-	for _, d := range m.online() {
-		deleted, err := m.purgeMoved(d, now)
-		if logIfError(m.logger, "cannot delete the stray of a moved replica", err); deleted {
-			m.cfg.InventoryChanged()
+func (k *strayKeeper) relieveDisks(now time.Time) {
+	for _, d := range k.dirs.online() {
+		deleted, err := k.purgeMoved(d, now)
+		if logIfError(k.logger, "cannot delete the stray of a moved replica", err); deleted {
+			k.inventoryChanged()
 		}
 	}
 }

@@ -68,7 +68,7 @@ type Partition struct {
 	settings *topicconfig.Settings
 	waiters  waitList
 	flushing flushState
-	// lostTo is the checkpointed high watermark if the log was shorter when it was opened; see Manager.noteLoss.
+	// lostTo is the checkpointed high watermark if the log was shorter when it was opened; see strayKeeper.noteLoss.
 	lostTo int64
 	// missedJournal is true if the log may lack records that only its journal had, until it leads or copies from a leader.
 	missedJournal bool

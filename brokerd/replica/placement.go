@@ -35,7 +35,7 @@ func (n placement) isAssigned() bool {
 // assignedTo reports whether the metadata assigns the replica to d.
 func (n placement) assignedTo(d *directory) bool { return n.isAssigned() && d.ID == n.assigned }
 
-// acquireDirectory returns the directory for a replica and counts the replica there. releaseDirectory undoes the count.
+// acquire returns the directory for a replica and counts the replica there. release undoes the count.
 // As in Kafka's LogManager, an existing log takes precedence over the metadata. A new log goes to the assigned
 // directory, or else to the one with the fewest replicas.
 //
@@ -44,29 +44,29 @@ func (n placement) assignedTo(d *directory) bool { return n.isAssigned() && d.ID
 //
 // A stray is restored only if the controller needs its data. A replica that joins a partition with a leader starts
 // empty, because following that leader could truncate the stray.
-func (m *Manager) acquireDirectory(n placement) (*directory, error) {
-	if d, err := m.findLog(n); d != nil || err != nil {
-		return m.countReplica(d), err
+func (ds *directories) acquire(n placement) (*directory, error) {
+	if d, err := ds.findLog(n); d != nil || err != nil {
+		return ds.count(d), err
 	}
 	if n.isAssigned() {
-		if err := m.checkReplaceable(n); err != nil {
+		if err := ds.checkReplaceable(n); err != nil {
 			return nil, err
 		}
 	}
 	if n.awaitingInventory || n.dataExpected {
-		if d, err := m.restoreStray(n.id); d != nil || err != nil {
-			return m.countReplica(d), err
+		if d, err := ds.restoreStray(n.id); d != nil || err != nil {
+			return ds.count(d), err
 		}
 	}
-	if err := m.checkReplaceable(n); err != nil {
+	if err := ds.checkReplaceable(n); err != nil {
 		return nil, err
 	}
-	return m.chooseDirectory(n)
+	return ds.choose(n)
 }
 
 // findLog returns the online directory that contains the replica's log, or nil.
-func (m *Manager) findLog(n placement) (*directory, error) {
-	online := m.online()
+func (ds *directories) findLog(n placement) (*directory, error) {
+	online := ds.online()
 	slices.SortStableFunc(online, func(a, b *directory) int { return n.searchOrder(a) - n.searchOrder(b) })
 	for _, d := range online {
 		switch _, err := os.Stat(d.strays.PartitionDir(n.id)); {
@@ -89,10 +89,10 @@ func (n placement) searchOrder(d *directory) int {
 
 // restoreStray moves a replica's newest stray back to partitions/ and returns its directory, or nil if there is no
 // stray.
-func (m *Manager) restoreStray(id fsm.PartitionID) (*directory, error) {
+func (ds *directories) restoreStray(id fsm.PartitionID) (*directory, error) {
 	var best *directory
 	var newest stray.Name
-	for _, d := range m.online() {
+	for _, d := range ds.online() {
 		name, ok, err := d.strays.Newest(id)
 		if err != nil {
 			return nil, openFailed(d, err)
@@ -124,13 +124,13 @@ func (m *Manager) restoreStray(id fsm.PartitionID) (*directory, error) {
 //	anything else                                                    replace
 //
 // Kafka creates an empty log in the third case.
-func (m *Manager) checkReplaceable(n placement) error {
-	online := m.online()
+func (ds *directories) checkReplaceable(n placement) error {
+	online := ds.online()
 	switch {
 	case slices.ContainsFunc(online, n.assignedTo):
 		return nil
-	case len(online) < len(m.dirs) && (n.isAssigned() || !n.fresh):
-		return m.maybeOfflineError(n)
+	case len(online) < len(ds.all) && (n.isAssigned() || !n.fresh):
+		return ds.maybeOfflineError(n)
 	case n.dataExpected && (n.isAssigned() || n.assigned == fsm.LostDirectory):
 		return fmt.Errorf("the log may hold committed records, but its directory %s is not in log.dirs; "+
 			"add that directory to log.dirs again, or move the leadership to another replica: %w", n.assigned, ErrStorage)
@@ -138,16 +138,16 @@ func (m *Manager) checkReplaceable(n placement) error {
 	return nil
 }
 
-// chooseDirectory picks the directory of a replica that has no log yet.
-func (m *Manager) chooseDirectory(n placement) (*directory, error) {
-	online := m.online()
+// choose picks the directory of a replica that has no log yet.
+func (ds *directories) choose(n placement) (*directory, error) {
+	online := ds.online()
 	if i := slices.IndexFunc(online, n.assignedTo); i >= 0 {
-		return m.countReplica(online[i]), nil
+		return ds.count(online[i]), nil
 	}
 	if len(online) == 0 {
 		return nil, fmt.Errorf("every log directory is offline: %w", ErrStorage)
 	}
-	return m.leastLoaded(online, n.adding), nil
+	return ds.leastLoaded(online, n.adding), nil
 }
 
 // maybeOfflineError returns the error for a replica whose log may be in an offline directory.
@@ -155,12 +155,12 @@ func (m *Manager) chooseDirectory(n placement) (*directory, error) {
 // If the metadata has no directory for the replica, the broker must report one, so that the controller moves the
 // leadership. With exactly one offline directory, it reports that one. Otherwise it reports the replica as lost and
 // does not guess: if the guessed directory came back without the log, an empty log would be created there.
-func (m *Manager) maybeOfflineError(n placement) error {
+func (ds *directories) maybeOfflineError(n placement) error {
 	err := fmt.Errorf("the log may be in an offline directory, so no new log is created; repair the directory and restart the broker: %w", ErrStorage)
 	if n.isAssigned() {
 		return err
 	}
-	offline := slices.DeleteFunc(slices.Clone(m.dirs), func(d *directory) bool { return d.err() == nil })
+	offline := slices.DeleteFunc(slices.Clone(ds.all), func(d *directory) bool { return d.err() == nil })
 	if len(offline) == 1 && !offline[0].ID.IsZero() && n.assigned != fsm.LostDirectory {
 		return &openError{at: offline[0].ID, err: err}
 	}
@@ -172,7 +172,7 @@ func (m *Manager) maybeOfflineError(n placement) error {
 //
 // An adding replica goes only to a directory with at least half the free space of the emptiest one. The controller has
 // checked that it fits into each of those.
-func (m *Manager) leastLoaded(online []*directory, adding bool) *directory {
+func (ds *directories) leastLoaded(online []*directory, adding bool) *directory {
 	open := slices.DeleteFunc(slices.Clone(online), func(d *directory) bool { return d.Cordoned })
 	if len(open) == 0 {
 		open = online
@@ -183,8 +183,8 @@ func (m *Manager) leastLoaded(online []*directory, adding bool) *directory {
 	if adding {
 		open = withMostSpace(open)
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
 	d := slices.MinFunc(open, func(a, b *directory) int { return a.replicas - b.replicas })
 	d.replicas++
 	return d
@@ -200,19 +200,19 @@ func withMostSpace(dirs []*directory) []*directory {
 	return slices.DeleteFunc(slices.Clone(dirs), func(d *directory) bool { return free[d] < most/2 })
 }
 
-// countReplica counts a replica in a directory, which may be nil.
-func (m *Manager) countReplica(d *directory) *directory {
+// count counts a replica in a directory, which may be nil.
+func (ds *directories) count(d *directory) *directory {
 	if d == nil {
 		return nil
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
 	d.replicas++
 	return d
 }
 
-func (m *Manager) releaseDirectory(d *directory) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (ds *directories) release(d *directory) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
 	d.replicas--
 }

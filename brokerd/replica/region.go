@@ -63,13 +63,13 @@ func (l *LastRegions) Verify() {
 	}
 }
 
-// verifyUnchecked verifies some regions of closed connections. Only runRepairs calls it.
-func (m *Manager) verifyUnchecked() {
-	for bytes := 0; bytes < uncheckedRoundBytes && len(m.repairs.unchecked) > 0; signal(m.repairs.wake) {
-		r := <-m.repairs.unchecked
-		if p, err := m.partitions.get(r.id); err == nil && !p.offline() {
-			m.verify(p, r.offsetRange)
-			bytes += r.bytes
+// verifyUnchecked verifies some regions of closed connections. Only repairs.run calls it.
+func (r *repairs) verifyUnchecked() {
+	for bytes := 0; bytes < uncheckedRoundBytes && len(r.unchecked) > 0; signal(r.wake) {
+		region := <-r.unchecked
+		if p, err := r.partitions.get(region.id); err == nil && !p.offline() {
+			r.verify(p, region.offsetRange)
+			bytes += region.bytes
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
@@ -17,11 +19,36 @@ import (
 // reopenInterval is how often the broker retries logs that it could not open for lack of file descriptors or space.
 const reopenInterval = 5 * time.Second
 
-// openRetries lists the replicas that Reopen retries. It is owned by the goroutine that calls Apply.
-type openRetries struct {
-	ids []fsm.PartitionID
-	// tried is when the last attempt was made.
-	tried time.Time
+// opener opens the logs of the replicas that are assigned to this broker. Only Manager.Apply and Manager.Reopen use it.
+type opener struct {
+	self int32
+	// log is the template of each log's options.
+	log        partlog.Options
+	images     *images
+	partitions *partitionSet
+	dirs       *directories
+	misplaced  *misplacedSet
+	// purgeSoon has a saved tail listed.
+	purgeSoon func()
+	logger    hclog.Logger
+
+	// The following fields are owned by the goroutine that calls Apply. The goroutines of openAll only read them.
+	//
+	// checkpointed holds the high watermarks read at startup, until the logs are open.
+	checkpointed map[fsm.PartitionID]int64
+	// firstDelta is true while the first delta of a lineage is applied.
+	firstDelta bool
+	// continuesPast is false if the logs may have leader epochs of other metadata, for example after a restore.
+	continuesPast bool
+	// retries lists the replicas that Reopen retries, and retried is when it last did.
+	retries []fsm.PartitionID
+	retried time.Time
+}
+
+func (o *opener) retryLater(id fsm.PartitionID) {
+	if !slices.Contains(o.retries, id) {
+		o.retries = append(o.retries, id)
+	}
 }
 
 // outOfFiles reports whether the process or the system has run out of file descriptors. That is not a disk failure.
@@ -56,20 +83,21 @@ func notOpened(d *directory, id fsm.PartitionID, err error) error {
 // Reopen retries the logs that could not be opened for lack of file descriptors or disk space. Call it
 // periodically from the goroutine that calls Apply.
 func (m *Manager) Reopen() {
-	if len(m.openRetries.ids) == 0 || time.Since(m.openRetries.tried) < reopenInterval {
+	o := m.opener
+	if len(o.retries) == 0 || time.Since(o.retried) < reopenInterval {
 		return
 	}
-	img, ids := m.images.applied.Load(), m.openRetries.ids
-	m.openRetries = openRetries{tried: time.Now()}
+	img, ids := m.images.applied.Load(), o.retries
+	o.retries, o.retried = nil, time.Now()
 	for i, id := range ids {
-		if len(m.openRetries.ids) > 0 { // the last attempt failed too, so postpone the others, and try them first
-			m.openRetries.ids = slices.Concat(ids[i:], m.openRetries.ids)
+		if len(o.retries) > 0 { // the last attempt failed too, so postpone the others, and try them first
+			o.retries = slices.Concat(ids[i:], o.retries)
 			break
 		}
 		m.reopen(id, img)
 	}
 	m.fetchers.notify()
-	m.notifyMisplaced()
+	m.misplaced.notify()
 	m.cfg.InventoryChanged()
 }
 

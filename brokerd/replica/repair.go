@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
@@ -18,14 +20,14 @@ import (
 // A damaged replica is repaired in these steps (docs/internals/design/replication.md#repair). After a crash, the files
 // and the metadata lead to the same step.
 //
-//  1. runRepairs saves the damage in the log's directory, and reports it to the controller.
+//  1. repairs.run saves the damage in the log's directory, and reports it to the controller.
 //  2. The controller moves the leadership. If fsm.Partition.MayRepair allows it, it also removes the replica from the ISR,
 //     in a new leader epoch.
 //  3. maybeReplace moves the log to stray/ before the first fetch of that epoch, and an empty log copies the leader's.
 //  4. The stray can be purged only when the new log is in the ISR and on disk (awaitsCopy).
 
 const (
-	// repairInterval is the time between two rounds of runRepairs while it has work.
+	// repairInterval is the time between two rounds of repairs.run while it has work.
 	repairInterval = 500 * time.Millisecond
 	// repairPause follows a log that could not be moved, because each attempt costs a leader epoch.
 	repairPause = time.Minute
@@ -34,8 +36,15 @@ const (
 // offsetRange is the offsets from from up to to.
 type offsetRange struct{ from, to int64 }
 
-// repairs is the work of runRepairs.
+// repairs verifies suspect offsets, reports damaged replicas, and tracks their new copies.
 type repairs struct {
+	controller controllerLink
+	images     *images
+	partitions *partitionSet
+	// purgeSoon has the old log of a repaired replica deleted.
+	purgeSoon func()
+	logger    hclog.Logger
+
 	wake      chan struct{}
 	unchecked chan uncheckedRegion
 
@@ -65,15 +74,15 @@ func (r *repairs) suspect(topic [16]byte, partition int32, offset int64) {
 	r.add(fsm.PartitionID{Topic: topic, Partition: partition}, offsetRange{offset, offset + 1})
 }
 
-// runRepairs verifies suspect offsets, and reports the cut and the damaged replicas until the metadata shows the result.
-func (m *Manager) runRepairs(ctx context.Context) {
-	for r := m.repairs; ; sleep.For(ctx, repairInterval) {
+// run verifies suspect offsets, and reports the cut and the damaged replicas until the metadata shows the result.
+func (r *repairs) run(ctx context.Context) {
+	for ; ; sleep.For(ctx, repairInterval) {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.wake:
 		}
-		m.verifyUnchecked()
+		r.verifyUnchecked()
 		r.mu.Lock()
 		due := r.due
 		r.due = map[fsm.PartitionID]offsetRange{}
@@ -82,54 +91,56 @@ func (m *Manager) runRepairs(ctx context.Context) {
 		for id, suspect := range due {
 			if ctx.Err() != nil {
 				return
-			} else if report := m.examine(id, suspect); report != nil {
+			} else if report := r.examine(id, suspect); report != nil {
 				reports = append(reports, report)
 			}
 		}
 		for part := range slices.Chunk(reports, proposalsPerRequestMax) {
 			attempt, cancel := context.WithTimeout(ctx, alterTimeout)
-			_, err := m.cfg.Alter(attempt, &controllerv1.AlterPartitionsRequest{BrokerId: m.cfg.NodeID, BrokerEpoch: m.cfg.BrokerEpoch(), Damaged: part})
+			_, err := r.controller.alter(attempt, &controllerv1.AlterPartitionsRequest{
+				BrokerId: r.controller.self, BrokerEpoch: r.controller.brokerEpoch(), Damaged: part,
+			})
 			if cancel(); err != nil && ctx.Err() == nil {
-				m.logger.Warn("cannot report damaged replicas; retrying", "replicas", len(part), "error", err)
+				r.logger.Warn("cannot report damaged replicas; retrying", "replicas", len(part), "error", err)
 			}
 		}
 	}
 }
 
 // examine is one round for one replica. It returns a report if the controller can act on it.
-func (m *Manager) examine(id fsm.PartitionID, suspect offsetRange) *controllerv1.DamagedReplica {
-	img := m.images.latest.Load()
+func (r *repairs) examine(id fsm.PartitionID, suspect offsetRange) *controllerv1.DamagedReplica {
+	img := r.images.latest.Load()
 	part, _ := img.Partition(id)
-	p, err := m.partitions.get(id)
-	if errors.Is(err, ErrUnknownPartition) && slices.Contains(part.Replicas, m.cfg.NodeID) {
-		m.repairs.add(id, suspect) // it is being opened
+	p, err := r.partitions.get(id)
+	if errors.Is(err, ErrUnknownPartition) && slices.Contains(part.Replicas, r.controller.self) {
+		r.add(id, suspect) // it is being opened
 	}
 	if err != nil || p.offline() {
 		return nil
 	}
-	m.verify(p, suspect)
+	r.verify(p, suspect)
 	report := &controllerv1.DamagedReplica{
 		TopicId: id.Topic.Bytes(), PartitionId: id.Partition, PartitionEpoch: part.PartitionEpoch,
-		Cut: p.cutPending() && electable(&part, m.cfg.NodeID),
+		Cut: p.cutPending() && electable(&part, r.controller.self),
 	}
 	d := p.damaged()
 	if d != nil || report.GetCut() {
-		m.repairs.add(id, offsetRange{})
+		r.add(id, offsetRange{})
 	}
 	if d != nil {
 		p.saveDamage(d)
 		report.Successors = p.successors()
-		report.Repair = m.mayRepair(img, p.topic, &part) && m.repairs.hasRoom(p.dir, id, p.log.SizeBytes())
+		report.Repair = r.allowed(img, p.topic, &part) && r.hasRoom(p.dir, id, p.log.SizeBytes())
 	}
-	if report.GetCut() || len(report.GetSuccessors()) > 0 || report.GetRepair() && part.Leader != m.cfg.NodeID {
+	if report.GetCut() || len(report.GetSuccessors()) > 0 || report.GetRepair() && part.Leader != r.controller.self {
 		return report
 	}
 	return nil
 }
 
-func (m *Manager) verify(p *Partition, suspect offsetRange) {
+func (r *repairs) verify(p *Partition, suspect offsetRange) {
 	if err := p.log.Verify(suspect.from, suspect.to); err != nil {
-		m.logger.Debug("verification failed", "error", p.readFailed(suspect.from, err))
+		r.logger.Debug("verification failed", "error", p.readFailed(suspect.from, err))
 	}
 }
 
@@ -161,9 +172,10 @@ func (p *Partition) successors() []int32 {
 	})
 }
 
-// mayRepair reports whether the metadata allows the repair of this broker's replica (I22).
-func (m *Manager) mayRepair(img *fsm.Image, topic string, part *fsm.Partition) bool {
-	return img.Confirmed() && m.cfg.Trusted() && part.MayRepair(m.cfg.NodeID, int(m.images.settingsOf(img, topic).MinInSyncReplicas))
+// allowed reports whether the metadata allows the repair of this broker's replica (I22).
+func (r *repairs) allowed(img *fsm.Image, topic string, part *fsm.Partition) bool {
+	return img.Confirmed() && r.images.trusted() &&
+		part.MayRepair(r.controller.self, int(r.images.settingsOf(img, topic).MinInSyncReplicas))
 }
 
 // hasRoom reports whether a second copy of a log fits into d, beside the copies that are under way. A repair that filled the
@@ -177,6 +189,20 @@ func (r *repairs) hasRoom(d *directory, id fsm.PartitionID, bytes int64) bool {
 		}
 	}
 	return !time.Now().Before(r.notBefore) && !d.space.full.Load() && d.space.free.Load() >= bytes+2*d.space.reserve()
+}
+
+// pause makes hasRoom refuse all copies for repairPause.
+func (r *repairs) pause() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.notBefore = time.Now().Add(repairPause)
+}
+
+// beginCopy reserves the room for a replica's new log.
+func (r *repairs) beginCopy(id fsm.PartitionID, bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.copying[id] = bytes
 }
 
 // endCopy reports whether a replica was being copied, and frees its room.
@@ -193,7 +219,7 @@ func (r *repairs) endCopy(id fsm.PartitionID) bool {
 // The metadata may be old. But a replica joins the ISR only through a fetch of this process in the current leader epoch.
 // So a replica that is not electable before its first such fetch is not electable in any newer metadata either.
 func (m *Manager) openFollower(c fsm.LocalPartition, img *fsm.Image) (*Partition, error) {
-	p, err := m.getOrOpen(c)
+	p, err := m.opener.getOrOpen(c)
 	var d *partlog.Damage
 	switch {
 	case errors.Is(err, partlog.ErrCorruptBatch):
@@ -201,18 +227,16 @@ func (m *Manager) openFollower(c fsm.LocalPartition, img *fsm.Image) (*Partition
 	case err == nil && p.damaged() != nil && !p.offline() && p.isBefore(c.New.LeaderEpoch):
 		d = p.damaged()
 	}
-	if d == nil || electable(c.New, m.cfg.NodeID) || !m.mayRepair(img, c.Name, c.New) {
+	if d == nil || electable(c.New, m.cfg.NodeID) || !m.repairs.allowed(img, c.Name, c.New) {
 		return p, err
 	}
 	if err := m.maybeReplace(c, img, d); err != nil {
 		m.logger.Error("cannot replace a damaged log", "error", fmt.Errorf("%s-%d: %w", c.Name, c.Partition, err))
-		m.repairs.mu.Lock()
-		m.repairs.notBefore = time.Now().Add(repairPause)
-		m.repairs.mu.Unlock()
+		m.repairs.pause()
 	}
-	p, err = m.getOrOpen(c)
-	if id := m.placementOf(c).id; errors.Is(err, partlog.ErrCorruptBatch) && !slices.Contains(m.openRetries.ids, id) {
-		m.openRetries.ids = append(m.openRetries.ids, id) // until the disk has room
+	p, err = m.opener.getOrOpen(c)
+	if errors.Is(err, partlog.ErrCorruptBatch) {
+		m.opener.retryLater(fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}) // until the disk has room
 	}
 	return p, err
 }
@@ -226,8 +250,8 @@ func (p *Partition) isBefore(leaderEpoch int32) bool {
 
 // maybeReplace closes a damaged log and moves it to stray/, if the disk has room for the new copy.
 func (m *Manager) maybeReplace(c fsm.LocalPartition, img *fsm.Image, damage *partlog.Damage) error {
-	n := m.placementOf(c)
-	d, err := m.findLog(n)
+	n := m.opener.placementOf(c)
+	d, err := m.dirs.findLog(n)
 	if d == nil {
 		return err
 	}
@@ -243,30 +267,28 @@ func (m *Manager) maybeReplace(c fsm.LocalPartition, img *fsm.Image, damage *par
 	if err != nil {
 		return err
 	}
-	delete(m.checkpointed, n.id)
-	m.repairs.mu.Lock()
-	m.repairs.copying[n.id] = old.SizeBytes
-	m.repairs.mu.Unlock()
+	delete(m.opener.checkpointed, n.id)
+	m.repairs.beginCopy(n.id, old.SizeBytes)
 	m.counters.repairs.Add(1)
 	m.logger.Warn("damaged log moved to stray/; copying it from the leader", "topic", c.Name, "partition", c.Partition, "path", to, "error", damage)
 	return nil
 }
 
-// trackRepair follows the repair of a replica through a change of its metadata.
-func (m *Manager) trackRepair(p *Partition, part *fsm.Partition) {
-	m.checkCut(p, part)
-	if slices.Contains(part.ISR, m.cfg.NodeID) && m.repairs.endCopy(p.id) {
-		m.logger.Info("damaged replica is repaired", "partition", p.name())
-		m.purgeSoon()
+// track follows the repair of a replica through a change of its metadata.
+func (r *repairs) track(p *Partition, part *fsm.Partition) {
+	r.checkCut(p, part)
+	if slices.Contains(part.ISR, r.controller.self) && r.endCopy(p.id) {
+		r.logger.Info("damaged replica is repaired", "partition", p.name())
+		r.purgeSoon()
 	}
 }
 
 // awaitsCopy is stray.Policy.AwaitsCopy. It uses the newest image, because an older one can show the old log in the ISR.
-func (m *Manager) awaitsCopy(id fsm.PartitionID) (bool, error) {
-	part, _ := m.images.latest.Load().Partition(id)
-	p, err := m.partitions.get(id)
-	if err != nil || p.offline() || p.damaged() != nil || part.Recovering || !slices.Contains(part.ISR, m.cfg.NodeID) {
-		return slices.Contains(part.Replicas, m.cfg.NodeID), nil
+func (k *strayKeeper) awaitsCopy(id fsm.PartitionID) (bool, error) {
+	part, _ := k.images.latest.Load().Partition(id)
+	p, err := k.partitions.get(id)
+	if err != nil || p.offline() || p.damaged() != nil || part.Recovering || !slices.Contains(part.ISR, k.self) {
+		return slices.Contains(part.Replicas, k.self), nil
 	}
 	return false, p.log.Flush()
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -12,13 +14,12 @@ import (
 // startLineage prepares for the first delta after startup or after a restore. It stops all roles and keeps all logs. It
 // returns the previous metadata, or nil.
 func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
-	m.paused = nil
 	if past == nil {
 		past = m.cfg.Past()
 	}
-	m.continuesPast = past != nil && past.Lineage().ID == img.Lineage().ID && past.NextOffset() <= img.NextOffset()
-	// Even if img is confirmed, a directory may have missed that: it was offline, or the broker crashed or was down.
-	m.unconfirmed = len(img.Lineage().Ancestors) > 0
+	m.opener.continuesPast = past != nil && past.Lineage().ID == img.Lineage().ID &&
+		past.NextOffset() <= img.NextOffset()
+	m.restore.begin(img)
 	m.inventory.begin(movedSince(past, img, m.cfg.NodeID))
 	for _, p := range m.partitions.all() {
 		m.fetchers.release(p.id)
@@ -68,31 +69,51 @@ func parentOf(l fsm.Lineage) fsm.Ancestor {
 	return slices.MaxFunc(l.Ancestors, func(a, b fsm.Ancestor) int { return cmp.Compare(a.ForkOffset, b.ForkOffset) })
 }
 
+// restore holds back what could destroy records until a restore is confirmed (I22). It is owned by the goroutine that
+// calls Apply.
+type restore struct {
+	self          int32
+	dirs          *directories
+	startFetching func(p *Partition, leader, leaderEpoch int32)
+	logger        hclog.Logger
+
+	// unconfirmed is true from a restore until its confirmation has been handled.
+	unconfirmed bool
+	// paused lists the followers that must not fetch until then; see maybePause.
+	paused []*Partition
+}
+
+// begin resets r for the lineage of img. Even if img is confirmed, a directory may have missed that: it was offline, or
+// the broker crashed or was down.
+func (r *restore) begin(img *fsm.Image) {
+	r.unconfirmed, r.paused = len(img.Lineage().Ancestors) > 0, nil
+}
+
 // watchConfirmation handles `skiff quorum confirm`. It resumes the paused followers and resets the age of all strays,
 // so that the operator has the full retention time to notice a topic that the restore dropped (I22).
-func (m *Manager) watchConfirmation(img *fsm.Image) {
-	if !m.unconfirmed || !img.Confirmed() {
+func (r *restore) watchConfirmation(img *fsm.Image) {
+	if !r.unconfirmed || !img.Confirmed() {
 		return
 	}
-	m.unconfirmed = false
-	m.resumePaused()
-	for _, d := range m.online() {
+	r.unconfirmed = false
+	r.resumePaused()
+	for _, d := range r.dirs.online() {
 		err := d.strays.ResetAges(img.Lineage().ID, time.Now())
 		d.staleAges.Store(err != nil)
-		logIfError(m.logger, "cannot restart the retention time of stray replicas; they do not expire until the broker restarts", err)
+		logIfError(r.logger, "cannot restart the retention time of stray replicas; they do not expire until the broker restarts", err)
 	}
 }
 
 // maybePause keeps a follower from fetching during an unconfirmed restore, if the leader was elected without it and has
 // a shorter log. It reports whether it did. Fetching would truncate records that only this replica has, and the
 // operator may still repeat the restore to keep them (I22).
-func (m *Manager) maybePause(p *Partition, img *fsm.Image) bool {
+func (r *restore) maybePause(p *Partition, img *fsm.Image) bool {
 	e, ok := img.RecoveryElection(p.id)
-	if img.Confirmed() || !ok || !slices.Contains(e.Missing, m.cfg.NodeID) || !exceeds(p.log, e) {
+	if img.Confirmed() || !ok || !slices.Contains(e.Missing, r.self) || !exceeds(p.log, e) {
 		return false
 	}
-	m.paused = append(m.paused, p)
-	m.logger.Warn("replica has more records than the elected leader; replication is paused until the restore is confirmed",
+	r.paused = append(r.paused, p)
+	r.logger.Warn("replica has more records than the elected leader; replication is paused until the restore is confirmed",
 		"partition", p.name(), "leader", e.Leader, "log_end_offset", p.log.EndOffset(), "leader_log_end_offset", e.LogEndOffset)
 	return true
 }
@@ -104,14 +125,14 @@ func exceeds(log *partlog.Log, e *fsm.RecoveryElection) bool {
 }
 
 // resumePaused starts fetching for the followers that maybePause held back.
-func (m *Manager) resumePaused() {
-	for _, p := range m.paused {
+func (r *restore) resumePaused() {
+	for _, p := range r.paused {
 		p.mu.Lock()
 		f := p.follower
 		p.mu.Unlock()
 		if f != nil && f.leaderID != noLeader {
-			m.fetchers.assign(p, f.leaderID, f.leaderEpoch)
+			r.startFetching(p, f.leaderID, f.leaderEpoch)
 		}
 	}
-	m.paused = nil
+	r.paused = nil
 }

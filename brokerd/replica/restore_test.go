@@ -117,14 +117,14 @@ func TestARestoredClusterPurgesNothingUntilItIsConfirmed(t *testing.T) {
 	if err := os.Chtimes(filepath.Join(s.dir, "stray", s.files("stray")[0]), old, old); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.purgeStrays(time.Now()); err != nil || len(s.files("stray")) != 1 {
+	if err := s.strays.purgeAt(time.Now()); err != nil || len(s.files("stray")) != 1 {
 		t.Fatalf("I22: purged on unconfirmed metadata: %v", err)
 	}
 	s.confirm()
-	if err := s.purgeStrays(time.Now().Add(23 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
+	if err := s.strays.purgeAt(time.Now().Add(23 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
 		t.Fatalf("purged within a day of the confirmation: %v", err)
 	}
-	if err := s.purgeStrays(time.Now().Add(25 * time.Hour)); err != nil || len(s.files("stray")) != 0 {
+	if err := s.strays.purgeAt(time.Now().Add(25 * time.Hour)); err != nil || len(s.files("stray")) != 0 {
 		t.Fatalf("kept after a day: %v", err)
 	}
 }
@@ -149,7 +149,7 @@ func TestAConfirmationThatWasMissedCountsFromTheStart(t *testing.T) {
 	}
 	s.img = img
 	s.start()
-	if err := s.purgeStrays(time.Now()); err != nil || len(s.files("stray")) != 1 {
+	if err := s.strays.purgeAt(time.Now()); err != nil || len(s.files("stray")) != 1 {
 		t.Fatalf("%s was purged as soon as the broker heard of the confirmation: %v", stray.PartitionName(id), err)
 	}
 }
@@ -333,7 +333,7 @@ func TestNothingIsPurgedWhileAConfirmationIsApplied(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.images.latest.Store(confirmed)
-	if err := s.purgeStrays(time.Now().Add(100 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
+	if err := s.strays.purgeAt(time.Now().Add(100 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
 		t.Fatalf("purged before the ages were reset: %v", err)
 	}
 }
@@ -350,7 +350,7 @@ func (s *testManager) backdateStray(age time.Duration) {
 // wantStraysAfter runs the purge that is due after the given time.
 func (s *testManager) wantStraysAfter(wait time.Duration, want int) {
 	s.t.Helper()
-	if err := s.purgeStrays(time.Now().Add(wait)); err != nil || len(s.files(stray.Dir)) != want {
+	if err := s.strays.purgeAt(time.Now().Add(wait)); err != nil || len(s.files(stray.Dir)) != want {
 		s.t.Fatalf("after %s: got the strays %v and error %v, want %d strays", wait, s.files(stray.Dir), err, want)
 	}
 }

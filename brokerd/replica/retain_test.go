@@ -15,11 +15,11 @@ func TestRetentionWaitsForTrustedMetadata(t *testing.T) {
 	s.versions(p.id, 3)
 	later := epochZero.AddDate(1, 0, 0)
 	s.untrusted.Store(true)
-	if s.retainAll(later); p.log.StartOffset() != 0 {
+	if s.upkeep.retainAll(later); p.log.StartOffset() != 0 {
 		t.Fatal("I22: retention deleted records although the metadata is not trusted")
 	}
 	s.untrusted.Store(false)
-	if s.retainAll(later); p.log.StartOffset() != 3 {
+	if s.upkeep.retainAll(later); p.log.StartOffset() != 3 {
 		t.Errorf("log start offset = %d, want 3", p.log.StartOffset())
 	}
 }
@@ -47,7 +47,7 @@ func (s *testManager) checkNothingExpires(id fsm.PartitionID) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.retainAll(epochZero.AddDate(1, 0, 0))
+	s.upkeep.retainAll(epochZero.AddDate(1, 0, 0))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if start, high := p.log.StartOffset(), p.highWatermark(); start != 0 || high != p.log.EndOffset() {

@@ -9,27 +9,27 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-func (m *Manager) retainAll(now time.Time) {
-	m.retainWhere(now, func(*Partition) bool { return true })
+func (u *upkeep) retainAll(now time.Time) {
+	u.retainWhere(now, func(*Partition) bool { return true })
 }
 
 // retainWhere applies retention to the selected partitions.
-func (m *Manager) retainWhere(now time.Time, selected func(*Partition) bool) {
-	for _, p := range m.partitions.all() {
+func (u *upkeep) retainWhere(now time.Time, selected func(*Partition) bool) {
+	for _, p := range u.partitions.all() {
 		if selected(p) {
-			logIfError(m.logger, "cannot delete expired segments", p.retain(now, m.images.mayDelete()))
+			logIfError(u.logger, "cannot delete expired segments", p.retain(now, u.images.mayDelete()))
 		}
 	}
 }
 
 // retainAtStart applies retention before any replica has a role, so that expired segments make room for the first
 // fetch. It relies on the checkpointed high watermarks.
-func (m *Manager) retainAtStart(img *fsm.Image) {
-	now, trusted := time.Now(), img.Confirmed() && m.cfg.Trusted()
-	forEachParallel(openersMax, [][]*Partition{m.partitions.all()}, func(p *Partition) {
-		logIfError(m.logger, "cannot delete expired segments", p.retain(now, trusted))
+func (u *upkeep) retainAtStart(img *fsm.Image) {
+	now, trusted := time.Now(), img.Confirmed() && u.images.trusted()
+	forEachParallel(openersMax, [][]*Partition{u.partitions.all()}, func(p *Partition) {
+		logIfError(u.logger, "cannot delete expired segments", p.retain(now, trusted))
 	})
-	for _, d := range m.online() {
+	for _, d := range u.dirs.online() {
 		d.measure()
 	}
 }

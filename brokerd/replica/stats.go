@@ -112,7 +112,7 @@ func (c *counters) journal() (s JournalStats) {
 
 // Stats returns the current values. It briefly locks every partition.
 func (m *Manager) Stats() Stats {
-	c := &m.counters
+	c := m.counters
 	s := Stats{
 		Batches: c.batches.Load(), BytesIn: c.bytesIn.Load(), BytesCopied: c.bytesCopied.Load(),
 		AppendErrors: c.appendErrors.Load(), Truncations: c.truncations.Load(), FetchErrors: c.fetchFail.Load(),
@@ -125,7 +125,7 @@ func (m *Manager) Stats() Stats {
 		s.OpenTransactions += open.Count
 		s.OldestTransaction = max(s.OldestTransaction, time.Since(open.Oldest.Started))
 	}
-	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.partitions.unopenedIDs())
+	s.DirectoriesOffline, s.Failed = len(m.dirs.all)-len(m.dirs.online()), len(m.partitions.unopenedIDs())
 	for _, f := range m.FetchFailures() {
 		s.FetchFailing += f.Partitions
 	}

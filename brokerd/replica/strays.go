@@ -3,7 +3,11 @@ package replica
 import (
 	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
@@ -15,9 +19,9 @@ import (
 // after a minute; keeping it allows a mistaken deletion to be undone. past is the metadata that still contains the
 // topic.
 func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
-	defer m.removals.begin()()
+	defer m.strays.removals.begin()()
 	if p := m.closeReplica(id); p != nil {
-		m.moveToStray(p.dir, id, past, img)
+		m.strays.put(p.dir, id, past, img)
 	}
 }
 
@@ -31,7 +35,7 @@ func (m *Manager) closeReplica(id fsm.PartitionID) *Partition {
 	if p == nil {
 		return nil
 	}
-	m.releaseDirectory(p.dir)
+	m.dirs.release(p.dir)
 	if !p.offline() { // it would wait for a sync that may never return
 		p.log.KeepLatestEpoch()
 	}
@@ -49,28 +53,24 @@ func (m *Manager) removeUnassigned(past, img *fsm.Image) {
 			m.removeReplica(p.id, past, img)
 		}
 	}
-	for _, d := range m.online() {
-		m.removeUnassignedIn(d, past, img)
+	for _, d := range m.dirs.online() {
+		for _, id := range m.opener.recoverUnassigned(d, img) {
+			m.strays.put(d, id, past, img)
+		}
 	}
 }
 
-// removeUnassignedIn handles the unassigned logs in one directory that are not open.
-func (m *Manager) removeUnassignedIn(d *directory, past, img *fsm.Image) {
+// recoverUnassigned prepares the logs in d that img does not assign to this broker for stray/, and returns them.
+// None of them may be open.
+func (o *opener) recoverUnassigned(d *directory, img *fsm.Image) []fsm.PartitionID {
 	ids, err := d.strays.Partitions()
 	if err != nil {
-		m.logger.Error("cannot list log directory", "error", openFailed(d, err))
-		return
+		o.logger.Error("cannot list log directory", "error", openFailed(d, err))
+		return nil
 	}
-	var unassigned []fsm.PartitionID
-	for _, id := range ids {
-		if !isReplica(img, id, m.cfg.NodeID) {
-			unassigned = append(unassigned, id)
-		}
-	}
-	forEachParallel(openersMax, [][]fsm.PartitionID{unassigned}, func(id fsm.PartitionID) { m.recoverLog(d, id) })
-	for _, id := range unassigned {
-		m.moveToStray(d, id, past, img)
-	}
+	ids = slices.DeleteFunc(ids, func(id fsm.PartitionID) bool { return isReplica(img, id, o.self) })
+	forEachParallel(openersMax, [][]fsm.PartitionID{ids}, func(id fsm.PartitionID) { o.recoverLog(d, id) })
+	return ids
 }
 
 // isReplica reports whether img assigns a replica of the partition to broker.
@@ -81,26 +81,50 @@ func isReplica(img *fsm.Image, id fsm.PartitionID, broker int32) bool {
 
 // recoverLog opens and closes a log that was not closed cleanly, so that the stray's end offset can be read without a
 // scan. A log that cannot be opened is left unchanged.
-func (m *Manager) recoverLog(d *directory, id fsm.PartitionID) {
-	if s, err := partlog.Inspect(m.cfg.Log.FS, d.strays.PartitionDir(id)); err == nil && s.Clean {
+func (o *opener) recoverLog(d *directory, id fsm.PartitionID) {
+	if s, err := partlog.Inspect(o.log.FS, d.strays.PartitionDir(id)); err == nil && s.Clean {
 		return
 	}
-	log, err := partlog.Open(d.strays.PartitionDir(id), m.logOptions(d, id))
+	log, err := partlog.Open(d.strays.PartitionDir(id), o.logOptions(d, id))
 	if err == nil {
 		err = log.Close()
 	}
-	logIfError(m.logger, "cannot recover an unassigned replica; moving it to stray/ unchanged", err)
+	logIfError(o.logger, "cannot recover an unassigned replica; moving it to stray/ unchanged", err)
 }
 
-// moveToStray moves a closed log to stray/. If the directory is offline or the metadata failed validation (I22), the
+// strayKeeper moves logs to stray/ and deletes them there. It also lists the tails that may hold acknowledged records.
+// Only upkeep.run deletes and lists.
+type strayKeeper struct {
+	self int32
+	// age, freeBytesMin and inventoryChanged are Config.StrayAge, Config.StrayFreeBytesMin and Config.InventoryChanged.
+	age              time.Duration
+	freeBytesMin     int64
+	inventoryChanged func()
+	images           *images
+	partitions       *partitionSet
+	dirs             *directories
+	logger           hclog.Logger
+
+	// wake has one slot; see purgeSoon.
+	wake     chan struct{}
+	removals removals
+	// givenUp is the result of Manager.GivenUp.
+	givenUp atomic.Pointer[[]stray.Tail]
+
+	// mu guards losses, which waits for recordLosses. A partition adds at most one while its log is open.
+	mu     sync.Mutex
+	losses []loss
+}
+
+// put moves a closed log to stray/. If the directory is offline or the metadata failed validation (I22), the
 // log stays in place until the next start.
-func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
+func (k *strayKeeper) put(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
 	if d.err() != nil {
-		m.logger.Warn("unassigned replica left in place: its log directory is offline", "topic_id", id.Topic, "partition", id.Partition, "dir", d.Path)
+		k.logger.Warn("unassigned replica left in place: its log directory is offline", "topic_id", id.Topic, "partition", id.Partition, "dir", d.Path)
 		return
 	}
-	if !m.cfg.Trusted() {
-		m.logger.Warn("unassigned replica left in place: the metadata failed validation", "topic_id", id.Topic, "partition", id.Partition)
+	if !k.images.trusted() {
+		k.logger.Warn("unassigned replica left in place: the metadata failed validation", "topic_id", id.Topic, "partition", id.Partition)
 		return
 	}
 	topic := stray.TopicOf(past, id)
@@ -108,31 +132,31 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 		topic = stray.TopicOf(img, id)
 	}
 	to, err := d.strays.Put(id, stray.Removal{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
-	if disk.IsFull(err) && img.Confirmed() && m.cfg.StrayFreeBytesMin >= 0 {
+	if disk.IsFull(err) && img.Confirmed() && k.freeBytesMin >= 0 {
 		// The next purge would delete the stray anyway.
-		m.logger.Warn("deleting an unassigned replica", stray.DeletionFields(d.strays.PartitionDir(id), topic.Name, id, "the disk is too full to move it to stray/")...)
-		logIfError(m.logger, "cannot delete an unassigned replica", d.strays.Delete(id))
+		k.logger.Warn("deleting an unassigned replica", stray.DeletionFields(d.strays.PartitionDir(id), topic.Name, id, "the disk is too full to move it to stray/")...)
+		logIfError(k.logger, "cannot delete an unassigned replica", d.strays.Delete(id))
 		return
 	}
 	if err != nil {
-		m.logger.Error("cannot move replica to stray/", "error", err)
+		k.logger.Error("cannot move replica to stray/", "error", err)
 		return
 	}
-	m.noteMoved(d, id, past, img)
-	m.purgeSoon()
-	m.logger.Info("replica moved to stray/: it is no longer assigned to this broker", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition, "path", to, "metadata_offset", img.AppliedOffset())
+	k.noteMoved(d, id, past, img)
+	k.purgeSoon()
+	k.logger.Info("replica moved to stray/: it is no longer assigned to this broker", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition, "path", to, "metadata_offset", img.AppliedOffset())
 }
 
-// purgeStrays deletes expired strays, and newer ones if disk space is low. It deletes nothing while the metadata is
+// purgeAt deletes expired strays, and newer ones if disk space is low. It deletes nothing while the metadata is
 // unconfirmed or invalid (I22).
-func (m *Manager) purgeStrays(now time.Time) error {
-	if !m.images.mayDelete() {
+func (k *strayKeeper) purgeAt(now time.Time) error {
+	if !k.images.mayDelete() {
 		return nil
 	}
-	defer m.removals.begin()()
+	defer k.removals.begin()()
 	var err error
-	for _, d := range m.online() {
-		policy := stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.strayFreeBytesMin(d), Free: d.freeBytes, AwaitsCopy: m.awaitsCopy}
+	for _, d := range k.dirs.online() {
+		policy := stray.Policy{Now: now, Age: k.age, FreeBytesMin: k.freeBytesMinIn(d), Free: d.freeBytes, AwaitsCopy: k.awaitsCopy}
 		if d.staleAges.Load() {
 			policy.Age = 0 // no limit
 		}

@@ -29,7 +29,7 @@ const (
 type tailStore struct {
 	fs  vfs.FS
 	dir string
-	// large passes a copy to Manager.copyLargeTails. It is unbuffered, so a send succeeds only while no copy runs. If it
+	// large passes a copy to copyLargeTails. It is unbuffered, so a send succeeds only while no copy runs. If it
 	// is nil, the fetcher copies all tails.
 	large chan<- func(context.Context)
 }
@@ -166,10 +166,10 @@ func (p *Partition) saveLargeTail(t stray.Tail, size int64, leaderEpoch int32) (
 }
 
 // copyLargeTails runs one copy at a time, so that checkFits sees the space that the previous one took.
-func (m *Manager) copyLargeTails(ctx context.Context) {
+func copyLargeTails(ctx context.Context, copies <-chan func(context.Context)) {
 	for {
 		select {
-		case save := <-m.largeTails:
+		case save := <-copies:
 			save(ctx)
 		case <-ctx.Done():
 			return
@@ -243,7 +243,7 @@ func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
 //
 // The range is known if the log ends below its checkpointed high watermark, for example after a power failure of all
 // replicas. If the election has only passed over a replica, or the winner has lost its journal, the range has no end.
-func (m *Manager) noteLoss(p *Partition, c fsm.LocalPartition, img *fsm.Image) {
+func (k *strayKeeper) noteLoss(p *Partition, c fsm.LocalPartition, img *fsm.Image) {
 	p.mu.Lock()
 	mayLack := passedOver(c, img) || p.missedJournal && c.New.Recovering
 	p.missedJournal = false
@@ -255,47 +255,49 @@ func (m *Manager) noteLoss(p *Partition, c fsm.LocalPartition, img *fsm.Image) {
 	t.Last, p.lostTo = max(p.lostTo, t.First)-1, 0
 	p.mu.Unlock()
 	if fields := []any{"partition", p.name(), "leader_epoch", t.LeaderEpoch, "first_offset", t.First}; t.Last < t.First {
-		m.logger.Warn("leading after an unclean election; acknowledged records may be lost", fields...)
+		k.logger.Warn("leading after an unclean election; acknowledged records may be lost", fields...)
 	} else {
-		m.logger.Warn("leading without committed records that this broker has lost", append(fields, "last_offset", t.Last)...)
+		k.logger.Warn("leading without committed records that this broker has lost", append(fields, "last_offset", t.Last)...)
 	}
-	m.mu.Lock()
-	m.losses = append(m.losses, loss{t, p.tails})
-	m.mu.Unlock()
-	m.purgeSoon()
+	k.mu.Lock()
+	k.losses = append(k.losses, loss{t, p.tails})
+	k.mu.Unlock()
+	k.purgeSoon()
 }
 
 // recordLosses writes a tail without records for each loss, so that it is reported like a tail that was cut off. The
-// maintenance goroutine does that, so that the syncs do not delay role changes.
-func (m *Manager) recordLosses() {
-	m.mu.Lock()
-	losses := m.losses
-	m.losses = nil
-	m.mu.Unlock()
+// upkeep goroutine does that, so that the syncs do not delay role changes.
+func (k *strayKeeper) recordLosses() {
+	k.mu.Lock()
+	losses := k.losses
+	k.losses = nil
+	k.mu.Unlock()
 	for _, l := range losses {
 		_, err := stray.SaveTail(l.store.fs, l.store.dir, l.Tail, l.LeaderEpoch, func(io.Writer) error { return nil })
-		logIfError(m.logger, "cannot record the loss of records", err)
+		logIfError(k.logger, "cannot record the loss of records", err)
 	}
 }
 
 // listGivenUp refreshes the result of GivenUp.
-func (m *Manager) listGivenUp() {
+func (k *strayKeeper) listGivenUp() {
 	var all []stray.Tail
-	for _, d := range m.online() {
+	for _, d := range k.dirs.online() {
 		tails, err := d.strays.GivenUp()
 		if err != nil {
-			m.logger.Error("cannot list the records that were given up", "error", err)
+			k.logger.Error("cannot list the records that were given up", "error", err)
 			return
 		}
 		all = append(all, tails...)
 	}
-	m.givenUp.Store(&all)
+	k.givenUp.Store(&all)
 }
 
 // GivenUp returns the tails in stray/ that may hold acknowledged records. It does no I/O, and the result is read-only.
 // A tail that an operator has purged disappears at the next checkpoint of the high watermarks.
-func (m *Manager) GivenUp() []stray.Tail {
-	if tails := m.givenUp.Load(); tails != nil {
+func (m *Manager) GivenUp() []stray.Tail { return m.strays.givenUpTails() }
+
+func (k *strayKeeper) givenUpTails() []stray.Tail {
+	if tails := k.givenUp.Load(); tails != nil {
 		return *tails
 	}
 	return nil

@@ -187,9 +187,9 @@ func TestALargeTailIsCopiedInTheBackground(t *testing.T) {
 		disk := partlogtest.New()
 		b := replicaOn(t, disk)
 		b.copyBatches(1, 10, 100_000, 100_000, 100_000)
-		m := &Manager{largeTails: make(chan func(context.Context))}
-		go m.copyLargeTails(t.Context())
-		b.tails.large, b.newView = m.largeTails, func(topicconfig.Settings) view { return view{now: time.Now()} }
+		copies := make(chan func(context.Context))
+		go copyLargeTails(t.Context(), copies)
+		b.tails.large, b.newView = copies, func(topicconfig.Settings) view { return view{now: time.Now()} }
 		b.followAfter(2)
 		fetch := func(want error, wantEnd int64) {
 			t.Helper()

@@ -67,10 +67,9 @@ func (p *Partition) appendMarker(marker recordbatch.Marker, o MarkerOptions) (Ap
 
 // reportLostMarker reports that the appended batch has joined a transaction of an older producer epoch. That happens only
 // if the partition or __transaction_state has lost records.
-func (m *Manager) reportLostMarker(p *Partition, batch []byte, offset int64) {
-	m.counters.lostMarkers.Add(1)
+func (p *Partition) reportLostMarker(batch []byte, offset int64) {
 	if h, err := recordbatch.Parse(batch); err == nil {
-		m.logger.Warn("transaction has no marker; the producer's next transaction decides its records", "topic", p.topic,
+		p.logger.Warn("transaction has no marker; the producer's next transaction decides its records", "topic", p.topic,
 			"partition", p.id.Partition, "producer_id", h.ProducerID, "producer_epoch", h.ProducerEpoch, "offset", offset)
 	}
 }

@@ -261,7 +261,7 @@ func TestAMarkerIsKeptWhileAReplicaIsAway(t *testing.T) {
 			if len(leader.leader.isr.committed) > 1 {
 				catchUp()
 			}
-			s.cleanDirty(t.Context())
+			s.cleaner.cleanDirty(t.Context())
 		}
 		info, err := leader.log.Read(1, 1, 2, true)
 		_, notMarker := recordbatch.ParseMarker(info.Records)

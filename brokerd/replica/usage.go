@@ -27,24 +27,25 @@ type LogSize struct {
 // only the device number. ok is false if a log was removed meanwhile, because a disk that was just relieved would still
 // look full.
 func (m *Manager) Usage(sizes []LogSize) (dirs []*controllerv1.DirectoryUsage, _ []LogSize, ok bool) {
-	ended := m.removals.ended.Load()
+	ended := m.strays.removals.ended.Load()
 	for p := range sleep.Spread(m.partitions.all()) {
 		if p.dir.err() == nil {
 			sizes = append(sizes, LogSize{p.id, p.log.SizeBytes()})
 		}
 	}
-	for _, d := range m.online() {
-		u, err := m.directoryUsage(d)
+	for _, d := range m.dirs.online() {
+		u, err := d.usage(m.strays.freeBytesMin >= 0 && m.images.mayDelete())
 		if err != nil {
 			m.logger.Debug("cannot measure the usage of a log directory", "dir", d.Path, "error", err)
 		}
 		dirs = append(dirs, u)
 	}
-	return dirs, sizes, m.removals.begun.Load() == ended
+	return dirs, sizes, m.strays.removals.begun.Load() == ended
 }
 
-// directoryUsage measures d. With an error, it returns what it could measure.
-func (m *Manager) directoryUsage(d *directory) (*controllerv1.DirectoryUsage, error) {
+// usage measures d. reclaimable is true if its strays may be deleted early. With an error, it returns what it
+// could measure.
+func (d *directory) usage(reclaimable bool) (*controllerv1.DirectoryUsage, error) {
 	u := &controllerv1.DirectoryUsage{Directory: d.ID.Bytes(), FileSystem: d.device, ReserveBytes: d.space.reserve()}
 	free, total, err := d.diskSpace(d.Path)
 	if err != nil {
@@ -53,7 +54,7 @@ func (m *Manager) directoryUsage(d *directory) (*controllerv1.DirectoryUsage, er
 	if u.CapacityBytes = total; !d.space.rejected.Load() {
 		u.FreeBytes = free
 	}
-	if m.cfg.StrayFreeBytesMin >= 0 && m.images.mayDelete() {
+	if reclaimable {
 		u.ReclaimableBytes, err = d.strays.Bytes()
 	}
 	return u, err
