@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 
@@ -64,6 +63,24 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	}
 	m.inventory.noteLeaderless(local.Followed)
 	m.inventory.notify(d)
+}
+
+// startLineage prepares for the first delta after startup or after a restore. It stops all roles and keeps all logs. It
+// returns the previous metadata, or nil.
+func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
+	if past == nil {
+		past = m.cfg.Past()
+	}
+	m.opener.continuesPast = past != nil && past.Lineage().ID == img.Lineage().ID &&
+		past.NextOffset() <= img.NextOffset()
+	m.restore.begin(img)
+	m.inventory.begin(movedSince(past, img, m.cfg.NodeID))
+	for _, p := range m.partitions.all() {
+		m.fetchers.release(p.id)
+		p.resetEpochs()
+		p.configure(m.images.settingsOf(img, p.topic))
+	}
+	return past
 }
 
 // newEpochs counts the partitions that have a new leader epoch.
@@ -189,94 +206,55 @@ func (m *Manager) applyBrokers(d *fsm.Delta) {
 	}
 }
 
-// getOrOpen returns a partition and opens its log if necessary.
-func (o *opener) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
-	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
-	if p, err := o.partitions.get(id); err == nil {
-		return p, nil
-	}
-	p, err := o.openPartition(o.placementOf(c), c.Name)
-	if err != nil {
-		err = fmt.Errorf("open %s-%d: %w", c.Name, c.Partition, err)
-		o.partitions.addUnopened(id, err)
-		return nil, err
-	}
-	o.partitions.add(p)
-	return p, nil
-}
-
-// placementOf collects the facts that determine a replica's log directory.
-//
-// A replica is not fresh in the first delta of a lineage, because that delta lists old replicas as new. Nor is it fresh
-// if it is added and marked for removal at once: a restore does that to recover a reassigned replica.
-func (o *opener) placementOf(c fsm.LocalPartition) placement {
-	was := c.Old != nil && slices.Contains(c.Old.Replicas, o.self) || slices.Contains(c.New.Removing, o.self)
-	return placement{
-		id:       fsm.PartitionID{Topic: c.Topic, Partition: c.Partition},
-		assigned: c.New.DirectoryOf(o.self), fresh: !o.firstDelta && !was, dataExpected: expectsData(c.New, o.self),
-		awaitingInventory: c.New.AwaitingInventory, adding: slices.Contains(c.New.Adding, o.self),
+// removeReplica closes a replica that is no longer assigned to this broker and moves it to stray/. Kafka deletes it
+// after a minute; keeping it allows a mistaken deletion to be undone. past is the metadata that still contains the
+// topic.
+func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
+	defer m.strays.removals.begin()()
+	if p := m.closeReplica(id); p != nil {
+		m.strays.put(p.dir, id, past, img)
 	}
 }
 
-// openPartition finds or chooses a replica's directory and opens its log there.
-func (o *opener) openPartition(n placement, topic string) (*Partition, error) {
-	d, err := o.dirs.acquire(n)
-	if err != nil {
-		return nil, err
+// closeReplica closes and forgets a replica. It returns nil if the replica was not open.
+func (m *Manager) closeReplica(id fsm.PartitionID) *Partition {
+	m.fetchers.release(id)
+	m.repairs.endCopy(id)
+	m.inventory.savedLate(id, false)
+	m.misplaced.forget(id)
+	p := m.partitions.remove(id)
+	if p == nil {
+		return nil
 	}
-	p, err := o.openIn(d, n.id, topic)
-	if err != nil {
-		o.dirs.release(d)
-		return nil, notOpened(d, n.id, err)
+	m.dirs.release(p.dir)
+	if !p.offline() { // it would wait for a sync that may never return
+		p.log.KeepLatestEpoch()
 	}
-	return p, nil
+	if err := p.close(); err != nil && !errors.Is(err, partlog.ErrClosed) {
+		m.logger.Error("cannot close the log of a removed replica", "error", err)
+	}
+	return p
 }
 
-// openIn opens or creates a log in d. After a crash, this includes recovering the log.
-func (o *opener) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
-	if err := o.checkUnsavedTail(d, id); err != nil {
-		return nil, err
+// removeUnassigned moves all local replicas that img does not assign to this broker to stray/. It runs after startup
+// and after a restore, because the first delta does not list removals.
+func (m *Manager) removeUnassigned(past, img *fsm.Image) {
+	for _, p := range m.partitions.all() {
+		if !isReplica(img, p.id, m.cfg.NodeID) {
+			m.removeReplica(p.id, past, img)
+		}
 	}
-	dir := d.strays.PartitionDir(id)
-	opts := o.recoveryOptions(d, id, topic)
-	s := o.images.settingsOf(o.images.latest.Load(), topic)
-	opts.SegmentBytes, opts.SegmentAge = d.segmentBytes(s.SegmentBytes), segmentAge(s)
-	log, err := partlog.Open(dir, opts)
-	if err != nil {
-		return nil, fmt.Errorf("open log in %s: %w", dir, err)
+	for _, d := range m.dirs.online() {
+		for _, id := range m.opener.recoverUnassigned(d, img) {
+			m.strays.put(d, id, past, img)
+		}
 	}
-	if err := o.markLoss(id, log); err != nil {
-		return nil, errors.Join(err, log.Abandon())
-	}
-	if log.Recovered().JournalMissing {
-		d.journalDamaged(fmt.Sprintf("%s-%d has missed the replay of its journal: the journal or the log was damaged, moved or deleted", topic, id.Partition))
-	}
-	p := newPartition(id, topic, log, o.checkpointed[id])
-	p.host, p.dir = d.host, d
-	p.settings = s
-	if damage := log.Recovered().Damage; damage != nil {
-		p.noteDamage(damage)
-	}
-	if r := log.Recovered(); r.CutAt >= 0 {
-		o.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
-	}
-	return p, nil
 }
 
-func (o *opener) logOptions(d *directory, id fsm.PartitionID) partlog.Options {
-	opts := o.log
-	opts.TopicID, opts.Partition, opts.Journal = id.Topic, id.Partition, d.journal.Journal
-	return opts
-}
-
-// openersMax is how many logs are opened at the same time.
-const openersMax = 8
-
-// openAll opens logs in parallel. After a crash, every log must be scanned, and that dominates the startup time.
-func (o *opener) openAll(lists ...[]fsm.LocalPartition) {
-	forEachParallel(openersMax, lists, func(c fsm.LocalPartition) {
-		_, _ = o.getOrOpen(c) // lead and follow retry and log the error
-	})
+// isReplica reports whether img assigns a replica of the partition to broker.
+func isReplica(img *fsm.Image, id fsm.PartitionID, broker int32) bool {
+	p, ok := img.Partition(id)
+	return ok && slices.Contains(p.Replicas, broker)
 }
 
 // forEachParallel calls do for every item, with at most atOnce calls running, and waits for all of them.

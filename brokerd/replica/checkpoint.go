@@ -86,15 +86,6 @@ func appendHighWatermarks(b []byte, highs iter.Seq2[fsm.PartitionID, int64]) []b
 	return fmt.Appendf(b, "crc32c %08x\n", crc32.Checksum(b, castagnoli))
 }
 
-// forgetCheckpointed keeps the high watermarks of the start only for the logs that are not open yet.
-func (o *opener) forgetCheckpointed() {
-	kept := map[fsm.PartitionID]int64{}
-	for _, id := range o.partitions.unopenedIDs() {
-		kept[id] = o.checkpointed[id]
-	}
-	o.checkpointed = kept
-}
-
 // HasCheckpoint reports whether a log directory has a valid checkpoint of its high watermarks.
 func HasCheckpoint(dir string) bool {
 	data, err := os.ReadFile(filepath.Join(dir, highWatermarksFile))

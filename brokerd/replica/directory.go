@@ -1,20 +1,19 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sys/unix"
 
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/fsm"
@@ -210,50 +209,106 @@ func (ds *directories) checkpointedHighs() map[fsm.PartitionID]int64 {
 	return all
 }
 
-// openFailed classifies an error from opening a replica. A disk error takes the whole directory offline. A corrupt log,
-// a permission error or a lack of file descriptors affects only that replica. So does a full disk, and then the replica
-// is not reported as lost, because Reopen tries again.
-func openFailed(d *directory, err error) error {
-	if disk.IsFull(err) && !errors.Is(err, partlog.ErrStorage) {
-		d.writeRejected()
-		return fmt.Errorf("%w: %w", ErrNoSpace, err)
-	}
-	if unreadable(err) {
-		return &openError{at: fsm.LostDirectory, err: fmt.Errorf("%w: %w", ErrUnreadable, hintFiles(err))}
-	}
-	err = fmt.Errorf("%w: %w", ErrStorage, err)
-	d.fail(err)
-	return &openError{at: d.ID, err: err}
-}
-
-// openError is the error of a replica that could not be opened. at is the directory to report to the controller: an
-// offline directory, or fsm.LostDirectory. In both cases the controller moves the leadership to another replica.
-type openError struct {
-	at  fsm.UUID
-	err error
-}
-
-// Error implements error.
-func (e *openError) Error() string { return e.err.Error() }
-
-// Unwrap returns the underlying error.
-func (e *openError) Unwrap() error { return e.err }
-
-// unreadable reports whether err affects only one log and does not indicate a disk failure.
-func unreadable(err error) bool {
-	for _, alone := range []error{
-		partlog.ErrIdentity, partlog.ErrUnsupportedVersion, partlog.ErrCorruptBatch, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR,
-		ErrNoSpace, // see unsavedTailError
-	} {
-		if errors.Is(err, alone) {
-			return true
+// changes counts the changes to strays and the directory failures. It never decreases.
+func (ds *directories) changes() (n uint64) {
+	for _, d := range ds.all {
+		if d.strays != nil {
+			n += d.strays.Changes()
+		}
+		if d.err() != nil {
+			n++
 		}
 	}
-	return outOfFiles(err)
+	return n
 }
 
-// expectsData reports whether the controller assumes that a broker's replica has the committed records. That holds for
-// the ISR and for the eligible leader replicas (KIP-966).
-func expectsData(p *fsm.Partition, broker int32) bool {
-	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
+func (ds *directories) anyStrays() bool {
+	return slices.ContainsFunc(ds.online(), func(d *directory) bool { return d.strays.Any() })
 }
+
+// DirectoryFailure is a log directory and the error that took it offline.
+type DirectoryFailure struct {
+	Directory
+	Err error
+}
+
+// directoryWatcher takes failed directories offline.
+type directoryWatcher struct {
+	dirs         *directories
+	partitions   *partitionSet
+	stopFetching func(fsm.PartitionID)
+	// failures is Manager.Failures. It has one slot for each directory.
+	failures chan DirectoryFailure
+	// abandoning has the goroutines that close the files of failed directories. run waits for them.
+	abandoning sync.WaitGroup
+}
+
+// Failures returns a channel that receives each failed directory after its replicas have stopped. The channel never
+// fills up.
+func (m *Manager) Failures() <-chan DirectoryFailure { return m.watcher.failures }
+
+// pathCheckInterval is how often the broker checks that its log directories still exist.
+const pathCheckInterval = time.Second
+
+// run stops the replicas of failed directories. It has its own goroutine, because the code that detects an
+// I/O error may hold a partition's mutex.
+func (w *directoryWatcher) run(ctx context.Context) {
+	defer w.abandoning.Wait()
+	tick := time.NewTicker(pathCheckInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			w.dirs.checkPaths()
+		case d := <-w.dirs.broken:
+			w.takeOffline(d)
+			w.failures <- DirectoryFailure{Directory: d.Directory, Err: d.err()}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// checkPaths fails the directories that were deleted, moved or unmounted. Writes to open files would still succeed
+// there, so the broker would acknowledge records that disappear when it exits. It also fails a directory that has
+// become read-only, so that its leaderships move before the next write.
+func (ds *directories) checkPaths() {
+	for _, d := range ds.online() {
+		if err := d.pathWatch.Check(); errors.Is(err, disk.ErrGone) {
+			d.fail(err)
+		} else if err := unix.Access(d.Path, unix.W_OK); errors.Is(err, unix.EROFS) {
+			d.fail(err)
+		}
+	}
+}
+
+// takeOffline stops the roles of all replicas in a directory. It closes their files in the background, because that can
+// block on a hung disk.
+func (w *directoryWatcher) takeOffline(d *directory) {
+	d.logger.Error("log directory failed; its replicas are offline", "dir", d.Path, "directory_id", d.ID, "error", d.err())
+	var lost []*Partition
+	for _, p := range w.partitions.all() {
+		if p.dir == d {
+			lost = append(lost, p)
+			w.stopFetching(p.id)
+			p.mu.Lock()
+			p.fail(d.err())
+			p.mu.Unlock()
+		}
+	}
+	w.abandoning.Go(func() {
+		for _, p := range lost {
+			p.abandon()
+		}
+	})
+}
+
+// abandon closes the files of a log in a failed directory without writing to them.
+func (p *Partition) abandon() {
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
+	_ = p.log.Abandon() // the directory's failure has already been reported
+}
+
+// offline reports whether the partition's directory has failed.
+func (p *Partition) offline() bool { return p.dir.err() != nil }

@@ -4,7 +4,7 @@
 // # Structure
 //
 // The rules are pure state machines that get the time and the metadata as arguments: role.go, isr.go,
-// isr_expand_shrink.go and watermark.go.
+// and watermark.go.
 // Partition combines one role with one log. Manager owns the partitions and applies metadata deltas to them (apply.go).
 //
 // A record with acks=all takes this path:

@@ -150,23 +150,6 @@ func (inv *inventory) state() InventoryState {
 	return InventoryState{Image: img, Generation: changes, Awaiting: waiting, Strays: inv.dirs.anyStrays()}
 }
 
-// changes counts the changes to strays and the directory failures. It never decreases.
-func (ds *directories) changes() (n uint64) {
-	for _, d := range ds.all {
-		if d.strays != nil {
-			n += d.strays.Changes()
-		}
-		if d.err() != nil {
-			n++
-		}
-	}
-	return n
-}
-
-func (ds *directories) anyStrays() bool {
-	return slices.ContainsFunc(ds.online(), func(d *directory) bool { return d.strays.Any() })
-}
-
 // notify calls Config.InventoryChanged if the generation changed, this broker's registration changed, or a new
 // controller became active. A new controller does not have the earlier reports.
 func (inv *inventory) notify(d *fsm.Delta) {

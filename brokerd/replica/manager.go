@@ -315,3 +315,18 @@ func (m *Manager) stopGoroutines() {
 		d.committer.stop()
 	}
 }
+
+// signal wakes the reader of a channel with one slot. It does not block.
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// logIfError only logs. A storage error has already taken its directory offline where it occurred.
+func logIfError(logger hclog.Logger, what string, err error) {
+	if err != nil {
+		logger.Error(what, "error", err)
+	}
+}

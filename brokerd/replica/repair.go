@@ -282,13 +282,3 @@ func (r *repairs) track(p *Partition, part *fsm.Partition) {
 		r.purgeSoon()
 	}
 }
-
-// awaitsCopy is stray.Policy.AwaitsCopy. It uses the newest image, because an older one can show the old log in the ISR.
-func (k *strayKeeper) awaitsCopy(id fsm.PartitionID) (bool, error) {
-	part, _ := k.images.latest.Load().Partition(id)
-	p, err := k.partitions.get(id)
-	if err != nil || p.offline() || p.damaged() != nil || part.Recovering || !slices.Contains(part.ISR, k.self) {
-		return slices.Contains(part.Replicas, k.self), nil
-	}
-	return false, p.log.Flush()
-}

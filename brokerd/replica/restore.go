@@ -11,24 +11,6 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// startLineage prepares for the first delta after startup or after a restore. It stops all roles and keeps all logs. It
-// returns the previous metadata, or nil.
-func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
-	if past == nil {
-		past = m.cfg.Past()
-	}
-	m.opener.continuesPast = past != nil && past.Lineage().ID == img.Lineage().ID &&
-		past.NextOffset() <= img.NextOffset()
-	m.restore.begin(img)
-	m.inventory.begin(movedSince(past, img, m.cfg.NodeID))
-	for _, p := range m.partitions.all() {
-		m.fetchers.release(p.id)
-		p.resetEpochs()
-		p.configure(m.images.settingsOf(img, p.topic))
-	}
-	return past
-}
-
 // movedSince finds this broker's partitions that were reassigned after the restored snapshot was taken, and returns
 // their last known replicas. The newest records are on those brokers, so the controller must wait for their inventories
 // too.

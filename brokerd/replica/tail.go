@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/brokerd/vfs"
-	"github.com/skiffmq/skiff/fsm"
 )
 
 const (
@@ -211,94 +209,4 @@ func (d *directory) checkFits(bytes int64) error {
 		err = fmt.Errorf("%s has %d bytes free, want %d; free disk space", d.Path, free, want)
 	}
 	return err
-}
-
-// loss is a range of committed records that a leader has lost, and the place to record that.
-type loss struct {
-	stray.Tail
-	store tailStore
-}
-
-// passedOver reports whether c is an unclean election that did not compare the logs of all last in-sync replicas. That
-// is an election by an operator, by unclean.leader.election.enable or by unclean.recovery.timeout.ms. The elections after
-// a restore have their own report.
-func passedOver(c fsm.LocalPartition, img *fsm.Image) bool {
-	old := c.Old
-	// NewLeaderEpoch does not prove an election: it is also set for a log that is opened again.
-	if old == nil || old.LeaderEpoch == c.New.LeaderEpoch {
-		return false
-	}
-	if old.AwaitingInventory || c.New.UncleanEpoch != c.New.LeaderEpoch {
-		return false
-	}
-	isDown := func(id int32) bool {
-		b, ok := img.Broker(id)
-		return !ok || b.Fenced || !b.Online(old.DirectoryOf(id))
-	}
-	return len(old.ISR)+len(old.ELR) > 0 || len(old.LastKnownELR) == 0 || slices.ContainsFunc(old.LastKnownELR, isDown)
-}
-
-// noteLoss reports a new leader that lacks committed records or may do so. No follower may ever have a tail to cut off,
-// so the loss would leave no trace.
-//
-// The range is known if the log ends below its checkpointed high watermark, for example after a power failure of all
-// replicas. If the election has only passed over a replica, or the winner has lost its journal, the range has no end.
-func (k *strayKeeper) noteLoss(p *Partition, c fsm.LocalPartition, img *fsm.Image) {
-	p.mu.Lock()
-	mayLack := passedOver(c, img) || p.missedJournal && c.New.Recovering
-	p.missedJournal = false
-	if p.leader == nil || p.lostTo <= p.leader.epochStart && !mayLack {
-		p.mu.Unlock()
-		return
-	}
-	t := stray.Tail{ID: p.id, Topic: p.topic, First: p.leader.epochStart, LeaderEpoch: p.leaderEpoch, GivenUp: true, Since: time.Now()}
-	t.Last, p.lostTo = max(p.lostTo, t.First)-1, 0
-	p.mu.Unlock()
-	if fields := []any{"partition", p.name(), "leader_epoch", t.LeaderEpoch, "first_offset", t.First}; t.Last < t.First {
-		k.logger.Warn("leading after an unclean election; acknowledged records may be lost", fields...)
-	} else {
-		k.logger.Warn("leading without committed records that this broker has lost", append(fields, "last_offset", t.Last)...)
-	}
-	k.mu.Lock()
-	k.losses = append(k.losses, loss{t, p.tails})
-	k.mu.Unlock()
-	k.purgeSoon()
-}
-
-// recordLosses writes a tail without records for each loss, so that it is reported like a tail that was cut off. The
-// upkeep goroutine does that, so that the syncs do not delay role changes.
-func (k *strayKeeper) recordLosses() {
-	k.mu.Lock()
-	losses := k.losses
-	k.losses = nil
-	k.mu.Unlock()
-	for _, l := range losses {
-		_, err := stray.SaveTail(l.store.fs, l.store.dir, l.Tail, l.LeaderEpoch, func(io.Writer) error { return nil })
-		logIfError(k.logger, "cannot record the loss of records", err)
-	}
-}
-
-// listGivenUp refreshes the result of GivenUp.
-func (k *strayKeeper) listGivenUp() {
-	var all []stray.Tail
-	for _, d := range k.dirs.online() {
-		tails, err := d.strays.GivenUp()
-		if err != nil {
-			k.logger.Error("cannot list the records that were given up", "error", err)
-			return
-		}
-		all = append(all, tails...)
-	}
-	k.givenUp.Store(&all)
-}
-
-// GivenUp returns the tails in stray/ that may hold acknowledged records. It does no I/O, and the result is read-only.
-// A tail that an operator has purged disappears at the next checkpoint of the high watermarks.
-func (m *Manager) GivenUp() []stray.Tail { return m.strays.givenUpTails() }
-
-func (k *strayKeeper) givenUpTails() []stray.Tail {
-	if tails := k.givenUp.Load(); tails != nil {
-		return *tails
-	}
-	return nil
 }

@@ -58,13 +58,13 @@ var leaderEdits = []Edit{
 	leaveOutEquation,
 	unless(roleFile, "if %s {", "p.brokerEpoch > f.brokerEpoch", "fetch of an earlier incarnation"),
 	{
-		File: "brokerd/replica/isr_expand_shrink.go",
+		File: "brokerd/replica/isr.go",
 		Old:  "if p.end < l.high || p.end < l.epochStart || !l.eligible(id, v) {",
 		New: "if p.end < l.high && !mutated(\"joiner below the high watermark\") ||\n" +
 			"\t\tp.end < l.epochStart && !mutated(\"joiner below the start of the leader epoch\") || !l.eligible(id, v) {",
 	},
 	{
-		File: "brokerd/replica/isr_expand_shrink.go",
+		File: "brokerd/replica/isr.go",
 		Old:  "return active && (seen == noEpoch || seen == registered)",
 		New:  "return active && (seen == noEpoch || seen == registered || mutated(\"joiner of another incarnation\"))",
 	},

@@ -1,13 +1,106 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/sleep"
 )
+
+// strayInterval is how often expired strays are deleted. A new stray triggers an immediate check, because the disk may
+// be full.
+const strayInterval = 10 * time.Minute
+
+// reclaimInterval is how often retention runs in a directory that is short of space.
+const reclaimInterval = 2 * time.Second
+
+// LagChecks is the number of checks of the followers in each replica.lag.time.max.ms. Kafka has 2. But an idle partition
+// drops a lost follower only at the first check after a write, and a transaction writes to several partitions in turn.
+const LagChecks = 6
+
+// upkeep does the periodic work on the replicas, on one goroutine.
+type upkeep struct {
+	// lagMax and the intervals are from Config.
+	lagMax, checkpointInterval, retentionInterval time.Duration
+
+	images     *images
+	partitions *partitionSet
+	dirs       *directories
+	strays     *strayKeeper
+	proposer   *proposer
+	logger     hclog.Logger
+}
+
+// run does the periodic tasks: shrinking ISRs, checkpointing high watermarks, and deleting expired segments
+// and strays.
+func (u *upkeep) run(ctx context.Context) {
+	lag := time.NewTicker(u.lagMax / LagChecks)
+	defer lag.Stop()
+	checkpoint := time.NewTicker(u.checkpointInterval)
+	defer checkpoint.Stop()
+	retain := time.NewTicker(u.retentionInterval)
+	defer retain.Stop()
+	purge := time.NewTicker(strayInterval)
+	defer purge.Stop()
+	reclaim := time.NewTicker(reclaimInterval)
+	defer reclaim.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-lag.C:
+			u.shrinkAll()
+		case <-checkpoint.C:
+			logIfError(u.logger, "cannot write the high watermark checkpoint", u.checkpoint())
+			if len(u.strays.givenUpTails()) > 0 {
+				u.strays.listGivenUp()
+			}
+			u.strays.relieveDisks(time.Now())
+			if slices.ContainsFunc(u.dirs.online(), u.strays.lowOnSpace) {
+				u.strays.purge()
+			}
+		case now := <-retain.C:
+			u.retainAll(now)
+		case <-reclaim.C:
+			if slices.ContainsFunc(u.dirs.online(), func(d *directory) bool { return d.space.short() }) {
+				u.retainWhere(time.Now(), func(p *Partition) bool { return p.dir.space.short() })
+			}
+		case <-purge.C:
+			u.strays.purge()
+		case <-u.strays.wake:
+			u.strays.purge()
+		}
+	}
+}
+
+// shrinkAll proposes to remove lagging followers from the ISRs. It needs a timer, because a stopped follower sends no
+// request that could trigger the check.
+func (u *upkeep) shrinkAll() {
+	offers := 0
+	for p := range sleep.Spread(u.partitions.all()) {
+		proposal, ok := p.shrink()
+		switch {
+		case !ok:
+			continue
+		case proposal.offersLeadership:
+			offers++
+		default:
+			u.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
+		}
+		u.proposer.propose(p, proposal)
+	}
+	if offers > 0 {
+		u.logger.Warn("no in-sync follower fetches; offering the leadership", "partitions", offers,
+			"fix", "check this broker's network, and run `skiff doctor`")
+	}
+}
 
 func (u *upkeep) retainAll(now time.Time) {
 	u.retainWhere(now, func(*Partition) bool { return true })
