@@ -98,7 +98,9 @@ func (c *Console) measureBroker(r *request, b *fsm.Broker) part[inspect.Result[i
 }
 
 func (c *Console) fetchProgress(r *request) func() part[inspect.Progress] {
-	return fetch(r, "progress", 2*time.Second, c.cluster.Progress)
+	return fetch(r, "progress", 2*time.Second, func(ctx context.Context) (inspect.Progress, error) {
+		return c.cluster.Progress(ctx)
+	})
 }
 
 // replicasToShow puts the replicas that are out of sync first, and those of internal topics last.

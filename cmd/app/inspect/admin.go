@@ -27,11 +27,13 @@ type Admin struct {
 	Kafka *kgo.Client
 	// Dial returns another client with the same bootstrap servers and credentials. The caller closes it.
 	Dial func(overrides ...kgo.Opt) (*kgo.Client, error)
+	// timeout is that of the whole call.
+	timeout time.Duration
+	// warnings are returned by [Cluster.WithAdmin].
+	warnings []string
 	// private is set if Kafka is not the client of the Cluster.
 	private      bool
-	timeout      time.Duration
 	awaitBrokers func(context.Context, *kgo.Client) error
-	warnings     []string
 }
 
 // WithAdmin calls do with an Admin, and adds the next step to its error.
@@ -194,3 +196,6 @@ func (c *Cluster) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 		}
 	}
 }
+
+// denialPause is the time after which a denied request is sent again. Each denial is a line in the audit log.
+const denialPause = 5 * time.Minute

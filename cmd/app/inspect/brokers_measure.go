@@ -211,3 +211,6 @@ func diskOf(dir kmsg.DescribeLogDirsResponseDir) Disk {
 	}
 	return d
 }
+
+// healthAgeMax is how long a health report describes the present. Brokers send one every 2 s.
+const healthAgeMax = 7 * time.Second

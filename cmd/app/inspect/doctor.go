@@ -48,6 +48,7 @@ type Report struct {
 	Notes []*Finding `json:"notes"`
 }
 
+// findings returns the problems, and then the notes.
 func (r *Report) findings() []*Finding { return slices.Concat(r.Problems, r.Notes) }
 
 // add appends the findings that are not nil.
@@ -63,22 +64,26 @@ func (r *Report) add(list ...*Finding) {
 
 // Doctor examines the quorum, the brokers and the partitions. An unreachable cluster is a problem in the report, and not an error.
 func (c *Cluster) Doctor(ctx context.Context) (*Report, error) {
-	d, err := c.examine(ctx, nil, c.sampleGroups(""))
-	if err != nil {
-		return nil, err
-	}
-	return d.Report, nil
+	r, _, err := c.examine(ctx, nil, c.sampleGroups(""))
+	return r, err
 }
 
-// examine implements Doctor. current is the metadata if the caller follows it, and nil otherwise. groups may be nil.
-func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupCheck) (*Diagnosis, error) {
+// ExamineAt is like [Cluster.Doctor] for a caller that follows the metadata and samples the groups itself. current may
+// be nil. groupNotes returns its latest result of [GroupNotes].
+func (c *Cluster) ExamineAt(ctx context.Context, current *fsm.Image,
+	groupNotes func() []*Finding,
+) (*Report, Quorum, error) {
+	return c.examine(ctx, current, func(context.Context, *brokerSurvey) []*Finding { return groupNotes() })
+}
+
+// examine runs all checks. current is the metadata if the caller follows it, and nil otherwise. groups may be nil.
+func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupCheck) (*Report, Quorum, error) {
 	status, err := c.diagnoseQuorum(ctx, c.cfg.Timeout/3) // a node that hangs must not use up the time for the others
 	if err != nil {
-		return nil, err
+		return nil, status, err
 	}
 	r := &Report{Problems: []*Finding{}, State: []string{status.summary()}, Notes: []*Finding{}}
 	r.add(slices.Concat(status.Problems, status.notes())...)
-	d := &Diagnosis{Report: r, Quorum: status}
 	status.image = current
 	if known := status.reference(); known == nil || !known.Active {
 		c.examineWithoutController(ctx, status, r)
@@ -103,5 +108,5 @@ func (c *Cluster) examine(ctx context.Context, current *fsm.Image, groups groupC
 		return cmp.Compare(max(a.Kind.Rank(), finding.Group.Rank()), max(b.Kind.Rank(), finding.Group.Rank()))
 	})
 	r.Healthy = len(r.Problems) == 0
-	return d, nil
+	return r, status, nil
 }

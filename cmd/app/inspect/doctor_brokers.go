@@ -235,4 +235,5 @@ func (b *probedBroker) failedReload() *Finding {
 	return nil
 }
 
+// milliseconds converts a field of a status message.
 func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -171,6 +171,7 @@ func (b *probedBroker) journalNotes() (notes []*Finding) {
 	return notes
 }
 
+// isNearlyFull reports whether a directory will soon reach its reserve.
 func isNearlyFull(d *quorumv1.DirectoryHealth) bool {
 	return d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2)
 }

@@ -78,7 +78,7 @@ func (v *View) SetGroupNotes(notes []*Finding) {
 	v.groups = notes
 }
 
-func (v *View) groupNotes(context.Context, *brokerSurvey) []*Finding {
+func (v *View) groupNotes() []*Finding {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.groups

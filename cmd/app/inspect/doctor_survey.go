@@ -17,15 +17,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// This file and doctor_probe.go collect the facts about brokers. The diagnosis in the other files does no I/O.
-
-const (
-	// heartbeatWait is how long doctor waits for a broker's next heartbeat. It exceeds the longest interval that the
-	// default session timeout allows.
-	heartbeatWait = 5 * time.Second
-	// healthAgeMax is how long a health report describes the present. Brokers send one every 2 s.
-	healthAgeMax = 7 * time.Second
-)
+// heartbeatWait is how long doctor waits for a broker's next heartbeat. It exceeds the longest interval that the
+// default session timeout allows.
+const heartbeatWait = 5 * time.Second
 
 // brokerSurvey holds what doctor has found out about the brokers.
 type brokerSurvey struct {

@@ -78,8 +78,8 @@ func (c *Cluster) findingsFor(ctx context.Context, img *fsm.Image, topic string,
 	if exists {
 		groups = c.sampleGroups(topic)
 	}
-	d, _ := c.examine(ctx, img, groups) // it fails only without a quorum, and img has come from there
-	return d.findings()
+	r, _, _ := c.examine(ctx, img, groups) // it fails only without a quorum, and img has come from there
+	return r.findings()
 }
 
 func (c *Cluster) addHistory(ctx context.Context, facts *explain.Facts, q Question) (err error) {
@@ -94,6 +94,7 @@ func (c *Cluster) addHistory(ctx context.Context, facts *explain.Facts, q Questi
 	return err
 }
 
+// explainPartitions explains one partition of a topic, or all of them if partition is nil.
 func explainPartitions(facts explain.Facts, t *fsm.Topic, partition *int32) (list []explain.Explanation, _ error) {
 	for n, p := range t.Partitions() {
 		if partition == nil || *partition == n {
@@ -197,7 +198,7 @@ func (c *Cluster) live(ctx context.Context, req *controllerv1.DiagnoseRequest) *
 
 // ExplainGroup adds the findings of doctor to the diagnosis of a group. Without access to the quorum there are none.
 func (c *Cluster) ExplainGroup(ctx context.Context, g lag.Group, e *explain.Explanation) {
-	if d, err := c.examine(ctx, nil, nil); err == nil && d.Quorum.reference() != nil {
-		e.Prepend(explain.Facts{Findings: d.findings()}.AboutGroup(g.Group, g.Coordinator))
+	if r, status, err := c.examine(ctx, nil, nil); err == nil && status.reference() != nil {
+		e.Prepend(explain.Facts{Findings: r.findings()}.AboutGroup(g.Group, g.Coordinator))
 	}
 }

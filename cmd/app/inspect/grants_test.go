@@ -46,8 +46,8 @@ func TestOriginOfAPasswordIsUnknownBeforeMissingChanges(t *testing.T) {
 
 func TestProtectionNamesWhatIsOpen(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	quorum := func(tls *quorumv1.TLSStatus, left time.Duration) Quorum {
-		return Quorum{Nodes: []Node{{ID: 101, result: NodeResponse{Status: &quorumv1.StatusResponse{Tls: tls, CertificateExpiresMs: now.Add(left).UnixMilli()}}}, {ID: 102}}}
+	quorum := func(tls *quorumv1.TLSStatus, left time.Duration) QuorumStatus {
+		return QuorumStatus{Nodes: []Node{{ID: 101, result: NodeResponse{Status: &quorumv1.StatusResponse{Tls: tls, CertificateExpiresMs: now.Add(left).UnixMilli()}}}, {ID: 102}}}
 	}
 	reports := []*quorumv1.HealthReport{
 		{BrokerId: 1, Health: &quorumv1.BrokerHealth{HasAuthorizer: true, Certificates: []*quorumv1.ListenerCertificate{{ExpiresMs: now.UnixMilli() - 1}}}},

@@ -27,8 +27,6 @@ const (
 	ageFetchesMax = 8
 	// ageBatchBytesMax limits a decompressed record batch. The records of a larger one get its highest timestamp.
 	ageBatchBytesMax = 4 << 20
-	// denialPause is the time after which a denied topic is tried again. Each denial is a line in the audit log.
-	denialPause = 5 * time.Minute
 )
 
 // readNextRecords sets Next in the first partitions of wanted, and returns warnings about the others.

@@ -14,13 +14,12 @@ import (
 	"github.com/skiffmq/skiff/internal/sleep"
 )
 
-const (
-	// endAttempts limits the requests to a partition whose leader has just changed.
-	endAttempts = 4
-	// namedTopicsMax limits the names in a Metadata request. Members can subscribe to any number of invented topics, and
-	// a broker refuses a request that is too large.
-	namedTopicsMax = 1000
-)
+// endAttempts limits the requests to a partition whose leader has just changed.
+const endAttempts = 4
+
+// namedTopicsMax limits the names in a Metadata request. Members can subscribe to any number of invented topics, and
+// a broker refuses a request that is too large.
+const namedTopicsMax = 1000
 
 // topicLeaders has the id of a topic, and the leader of each partition or -1.
 type topicLeaders struct {

@@ -216,7 +216,7 @@ func (c *Cluster) tryNodes(ctx context.Context, what string, send func(address s
 }
 
 // whyUnusable says whether the nodes refuse this client or do not answer.
-func (s Quorum) whyUnusable(what string) error {
+func (s QuorumStatus) whyUnusable(what string) error {
 	var reasons []string
 	for _, n := range s.Nodes {
 		if denial := client.DenialOf(n.result.Err); denial != nil {

@@ -23,7 +23,8 @@ const (
 	// catchUpTimeout bounds the wait for an active controller and for lagging brokers. Brokers report their offset in
 	// heartbeats, so it covers several heartbeat intervals.
 	catchUpTimeout = 3 * time.Second
-	pollInterval   = 50 * time.Millisecond
+	// pollInterval is the time between two attempts while brokers or nodes catch up.
+	pollInterval = 50 * time.Millisecond
 )
 
 // WithCatchUpTimeout limits the wait for an active controller or a lagging broker to a share of a call's timeout.

@@ -84,7 +84,7 @@ func (c *Cluster) Protection(ctx context.Context, img *fsm.Image) (Protection, e
 	return protectionOf(sharedListeners(img), quorum, reports, time.Now()), nil
 }
 
-func protectionOf(listeners []SharedListener, quorum Quorum, reports []*quorumv1.HealthReport, now time.Time) Protection {
+func protectionOf(listeners []SharedListener, quorum QuorumStatus, reports []*quorumv1.HealthReport, now time.Time) Protection {
 	p := Protection{Weaknesses: []string{}, Unenforced: []int32{}, Listeners: listeners, Certificates: []Certificate{}}
 	var open []int32
 	for _, n := range quorum.Nodes {

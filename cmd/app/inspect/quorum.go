@@ -52,21 +52,27 @@ type Node struct {
 	Directory string  `json:"-"`
 	Voters    []Voter `json:"-"`
 	learners  []Voter
-	lineage   fsm.LineageID
-	result    NodeResponse
+	lineage   fsm.LineageID `json:"-"`
+	result    NodeResponse  `json:"-"`
 }
 
-// Quorum is the state of all quorum nodes.
-type Quorum struct {
+// QuorumStatus is what the quorum nodes report.
+type QuorumStatus struct {
 	ClusterID string `json:"cluster_id"`
 	ActiveID  int32  `json:"active_id"`
-	Healthy   bool   `json:"healthy"`
 	Nodes     []Node `json:"nodes"`
 	// Tolerance and Changes come from the active controller.
 	Tolerance *VoterSet      `json:"tolerance,omitempty"`
 	Changes   []MemberChange `json:"changes,omitempty"`
+}
+
+// Quorum is the status of all quorum nodes, with its diagnosis.
+type Quorum struct {
+	Healthy bool `json:"healthy"`
+	QuorumStatus
 	// Problems are in the order in which to repair them. A healthy quorum can have some, such as a wrong clock.
 	Problems []*Finding `json:"-"`
+
 	// local and image are used only for the diagnosis. image is nil unless the caller follows the metadata.
 	local LocalFixes
 	image *fsm.Image
@@ -77,7 +83,7 @@ func (c *Cluster) Quorum(ctx context.Context) (Quorum, error) {
 	return c.diagnoseQuorum(ctx, c.cfg.Timeout)
 }
 
-// diagnoseQuorum is like inspectQuorum, but also finds the problems.
+// diagnoseQuorum queries the nodes and finds the problems. Each round of requests takes at most timeout.
 func (c *Cluster) diagnoseQuorum(ctx context.Context, timeout time.Duration) (Quorum, error) {
 	if c.quorumErr != nil {
 		return Quorum{}, c.quorumErr
@@ -86,8 +92,7 @@ func (c *Cluster) diagnoseQuorum(ctx context.Context, timeout time.Duration) (Qu
 	if c.cfg.LocalFixes != nil {
 		local = c.cfg.LocalFixes(ctx) // first, because a node that hangs can use up the time
 	}
-	s := c.inspectQuorum(ctx, timeout)
-	s.local = local
+	s := Quorum{QuorumStatus: c.inspectQuorum(ctx, timeout), local: local}
 	s.diagnose()
 	return s, nil
 }
@@ -143,14 +148,13 @@ const (
 func (n Node) silent() bool { return n.State == unreachable || n.State == dead }
 
 // FetchQuorum queries the nodes at the known addresses, and then any other voters that they list.
-// It does not set Healthy and Problems.
-func FetchQuorum(ctx context.Context, c *client.Client, known []string) Quorum {
+func FetchQuorum(ctx context.Context, c *client.Client, known []string) QuorumStatus {
 	return collectQuorumStatus(known, func(list []string) []NodeResponse { return FetchNodeStatuses(ctx, c.QuorumStatus, list) })
 }
 
 // inspectQuorum is like FetchQuorum, but also returns nodes of other clusters, so that a diagnosis can name them.
 // Each round of requests takes at most timeout.
-func (c *Cluster) inspectQuorum(ctx context.Context, timeout time.Duration) Quorum {
+func (c *Cluster) inspectQuorum(ctx context.Context, timeout time.Duration) QuorumStatus {
 	return collectQuorumStatus(c.cfg.Controllers, func(list []string) []NodeResponse {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -172,14 +176,14 @@ func commonCluster(results []NodeResponse) (common string) {
 }
 
 // isForeign reports whether a node belongs to another cluster than most nodes.
-func (s Quorum) isForeign(st *quorumv1.StatusResponse) bool {
+func (s QuorumStatus) isForeign(st *quorumv1.StatusResponse) bool {
 	id := st.GetPlan().GetClusterId()
 	return id != "" && s.ClusterID != "" && id != s.ClusterID
 }
 
 // collectQuorumStatus calls fetch until the responses name no further address.
-func collectQuorumStatus(known []string, fetch func([]string) []NodeResponse) Quorum {
-	result := Quorum{ActiveID: -1}
+func collectQuorumStatus(known []string, fetch func([]string) []NodeResponse) QuorumStatus {
+	result := QuorumStatus{ActiveID: -1}
 	asked := make(map[string]bool)
 	ids := make(map[string]int32) // node ids by address, from the voter lists
 	seen := make(map[string]bool) // directory ids of the nodes that have responded
@@ -223,7 +227,7 @@ func collectQuorumStatus(known []string, fetch func([]string) []NodeResponse) Qu
 }
 
 // identify fills in the ids of unreachable nodes from the other nodes' voter lists.
-func (s *Quorum) identify(ids map[string]int32) {
+func (s *QuorumStatus) identify(ids map[string]int32) {
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		if id, ok := ids[n.Address]; ok && n.silent() {
@@ -233,7 +237,7 @@ func (s *Quorum) identify(ids map[string]int32) {
 }
 
 // dropOldAddresses removes unreachable addresses of nodes that responded at another address.
-func (s *Quorum) dropOldAddresses() {
+func (s *QuorumStatus) dropOldAddresses() {
 	here := make(map[int32]bool)
 	for _, n := range s.Nodes {
 		here[n.ID] = here[n.ID] || n.ID >= 0 && n.reachable()
@@ -246,7 +250,7 @@ type NodeResponse struct {
 	Address string
 	Status  *quorumv1.StatusResponse
 	Err     error
-	// sent and received are the times of the request and the response.
+	// Sent and Received are the times of the request and the response.
 	sent, received time.Time
 }
 
@@ -266,7 +270,7 @@ func FetchNodeStatuses(ctx context.Context, ask func(context.Context, string) (*
 }
 
 // add appends one node.
-func (s *Quorum) add(a NodeResponse) {
+func (s *QuorumStatus) add(a NodeResponse) {
 	if a.Status == nil {
 		n := Node{ID: -1, Address: a.Address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.Err), result: a}
 		if client.DialFailureOf(a.Err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED {
@@ -312,11 +316,12 @@ type Voter struct {
 	Address   string
 }
 
+// reachable reports whether the node has returned its status.
 func (n Node) reachable() bool { return !n.silent() }
 
 // reference returns the node to take the voter list from, or nil if no initialised node responded. It prefers the
 // active controller, then the cluster with the most nodes, then the newest metadata.
-func (s Quorum) reference() *Node {
+func (s QuorumStatus) reference() *Node {
 	var best *Node
 	clusterSize := func(n *Node) (count int) {
 		for _, other := range s.Nodes {
@@ -353,7 +358,7 @@ func (s Quorum) nodeOf(v Voter) Node {
 
 // Unconfirmed reports whether a restore awaits confirmation. It prefers the active controller's view, because followers
 // may lag. After a restart without a leader, a node has applied only its snapshot, which may precede the confirmation.
-func (s Quorum) Unconfirmed() bool {
+func (s QuorumStatus) Unconfirmed() bool {
 	if i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Active }); i >= 0 {
 		return s.Nodes[i].Unconfirmed
 	}

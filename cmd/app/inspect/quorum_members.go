@@ -45,7 +45,7 @@ type MemberChange struct {
 }
 
 // setMembership stores the active controller's view.
-func (s *Quorum) setMembership(m *quorumv1.Membership) {
+func (s *QuorumStatus) setMembership(m *quorumv1.Membership) {
 	set := VoterSetOf(m)
 	s.Tolerance, s.Changes = &set, nil
 	for _, member := range m.GetMembers() {
@@ -61,7 +61,7 @@ func (s *Quorum) setMembership(m *quorumv1.Membership) {
 
 // assignRoles sets the role and the lag of each node. It uses one node's configuration, because a new or removed node
 // may not know its own role.
-func (s *Quorum) assignRoles() {
+func (s *QuorumStatus) assignRoles() {
 	known := s.reference()
 	if known == nil {
 		return

@@ -12,7 +12,7 @@ import (
 
 // quorumOf returns the status of n healthy nodes. The first is the active controller.
 func quorumOf(n int) Quorum {
-	s := Quorum{ActiveID: 101}
+	s := Quorum{QuorumStatus: QuorumStatus{ActiveID: 101}}
 	var voters []Voter
 	for i := range n {
 		voters = append(voters, Voter{ID: int32(101 + i), Directory: fmt.Sprintf("disk%d", i), Address: fmt.Sprintf("c%d:9093", i+1)})

@@ -12,7 +12,7 @@ import (
 
 // An unreachable node gets its id from the other nodes' voter lists, or -1 if it is not listed.
 func TestDeadNodeHasItsID(t *testing.T) {
-	s := Quorum{ActiveID: -1}
+	s := QuorumStatus{ActiveID: -1}
 	s.add(NodeResponse{Address: "a:9093", Status: &quorumv1.StatusResponse{NodeId: 101, Active: true, Ready: true, RaftState: "Leader"}})
 	s.add(NodeResponse{Address: "b:9093", Err: syscall.ECONNREFUSED})
 	s.add(NodeResponse{Address: "c:9093", Err: errors.New("context deadline exceeded")})

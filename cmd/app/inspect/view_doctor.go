@@ -97,12 +97,13 @@ func (v *View) diagnose(ctx context.Context) {
 		}
 		before, img := v.situation()
 		limited, cancel := context.WithTimeout(ctx, v.cluster.cfg.Timeout)
-		d, err := v.cluster.examine(limited, img, v.groupNotes)
+		report, quorum, err := v.cluster.ExamineAt(limited, img, v.groupNotes)
 		cancel()
 		if err != nil || ctx.Err() != nil {
-			return // examine fails only without the addresses of a quorum, and Run has checked those
+			return // it fails only without the addresses of a quorum, and Run has checked those
 		}
-		if d.Time, d.situation = time.Now(), before; img != nil {
+		d := &Diagnosis{Report: report, Quorum: quorum, Time: time.Now(), situation: before}
+		if img != nil {
 			d.Offset = img.AppliedOffset()
 		}
 		select {

@@ -186,7 +186,10 @@ func TestViewAgreesWithTheCommands(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second) // until the other nodes have reached the restarted one
 		awaitView(t, v, time.Minute, "diagnosis", func() bool { d := v.Doctor(); return d != nil && !d.Stale })
-		checkCause(t, v.Doctor().Problems, finding.NodeDown, "broker 3")
+		list := v.Doctor().Problems
+		if len(list) == 0 || list[0].Kind != finding.NodeDown || !strings.Contains(list[0].String(), "broker 3") {
+			t.Errorf("got the problems %v, want first that broker 3 is down", list)
+		}
 	})
 }
 
@@ -369,7 +372,8 @@ func TestViewExaminesOnlyWhileACallerAsks(t *testing.T) {
 			t.Errorf("%d probes in a minute without a caller, or the old diagnosis is not stale", n)
 		}
 		c.CreateTopic("orders", 1, 1, nil)
-		if d, err := v.cluster.examine(t.Context(), empty.Image, nil); err != nil || !strings.Contains(d.text(), "0 of 0 partitions") {
+		d, _, err := v.cluster.ExamineAt(t.Context(), empty.Image, v.groupNotes)
+		if err != nil || !strings.Contains(fmt.Sprint(d.State), "0 of 0 partitions") {
 			t.Errorf("the diagnosis has read the metadata again: %v, %v", d, err)
 		}
 	})

@@ -77,7 +77,7 @@ func (v *View) watch(ctx context.Context) {
 
 // judge returns the status of a silent stream, or false if it may resume at any moment. It restarts a stream that cannot
 // continue in this quorum. The caller holds mu.
-func (v *View) judge(q Quorum, stalled time.Duration) (ViewStatus, bool) {
+func (v *View) judge(q QuorumStatus, stalled time.Duration) (ViewStatus, bool) {
 	c, node := v.cluster, q.reference()
 	if node == nil {
 		return statusWithoutNodes(q), true
@@ -120,7 +120,7 @@ func (n *Node) canContinue(img *fsm.Image) bool {
 
 // hasMostOf reports whether more than half of the addresses lead to a cluster. One wrong address must not replace the
 // cluster on the screen while that is down.
-func (s Quorum) hasMostOf(addresses []string, cluster string) bool {
+func (s QuorumStatus) hasMostOf(addresses []string, cluster string) bool {
 	n := 0
 	for _, node := range s.Nodes {
 		if node.Cluster == cluster && slices.Contains(addresses, node.Address) {
@@ -131,13 +131,13 @@ func (s Quorum) hasMostOf(addresses []string, cluster string) bool {
 }
 
 // statusWithoutNodes describes a quorum of which no initialised node has responded.
-func statusWithoutNodes(q Quorum) ViewStatus {
+func statusWithoutNodes(q QuorumStatus) ViewStatus {
 	var reasons []string
 	for _, n := range q.Nodes {
 		if denial := client.DenialOf(n.result.Err); denial != nil {
 			return statusOfError(ViewRefused, advice.WithCredentialsFix(advice.QuorumError("follow the metadata", denial)))
 		}
-		reasons = append(reasons, n.Address+": "+cmp.Or(q.TroubleOf(n), n.State))
+		reasons = append(reasons, n.Address+": "+cmp.Or(Quorum{QuorumStatus: q}.TroubleOf(n), n.State))
 	}
 	state, cause := ViewUnreachable, "no answer from the quorum at "
 	if slices.ContainsFunc(q.Nodes, Node.reachable) {

@@ -182,7 +182,7 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 }
 
 // bestSource returns the active controller, or else the node with the newest usable metadata, or nil.
-func bestSource(s inspect.Quorum) *inspect.Node {
+func bestSource(s inspect.QuorumStatus) *inspect.Node {
 	var best *inspect.Node
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
@@ -200,7 +200,7 @@ func bestSource(s inspect.Quorum) *inspect.Node {
 }
 
 // troubles lists the problems of all nodes on one line.
-func troubles(s inspect.Quorum) string {
+func troubles(s inspect.QuorumStatus) string {
 	var list []string
 	for _, n := range s.Nodes {
 		if n.Trouble != "" {

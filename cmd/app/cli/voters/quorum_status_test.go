@@ -8,7 +8,9 @@ import (
 )
 
 func TestStatusShowsAnUnknownIDAsAQuestionMark(t *testing.T) {
-	table := quorumTable(inspect.Quorum{ActiveID: -1, Nodes: []inspect.Node{{ID: -1, Address: "d:9093", State: "unreachable", LeaderID: -1}}})
+	table := quorumTable(inspect.Quorum{QuorumStatus: inspect.QuorumStatus{
+		ActiveID: -1, Nodes: []inspect.Node{{ID: -1, Address: "d:9093", State: "unreachable", LeaderID: -1}},
+	}})
 	if row := table.Lines[0]; row[0] != "?" || slices.Contains(row, "-1") {
 		t.Errorf("row %q", row)
 	}
