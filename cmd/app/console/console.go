@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/schema"
 )
 
@@ -36,8 +38,8 @@ type Config struct {
 type Console struct {
 	cfg     Config
 	cluster *inspect.Cluster
-	past    *inspect.View
-	traffic *inspect.TrafficMonitor
+	past    *live.View
+	traffic *live.TrafficMonitor
 	lag     lagSamples
 	cache   *cache
 	assets  *assets
@@ -59,11 +61,11 @@ type Console struct {
 // New returns a console. It does not connect to the cluster.
 func New(cfg Config) *Console {
 	c := &Console{
-		cfg: cfg, cluster: cfg.Cluster, past: cfg.Cluster.View(), cache: newCache(cfg.Timeout), assets: loadAssets(),
+		cfg: cfg, cluster: cfg.Cluster, past: live.NewView(cfg.Cluster), cache: newCache(cfg.Timeout), assets: loadAssets(),
 		mux: http.NewServeMux(), streams: make(chan struct{}, streamsMax), squaresMax: squaresMax,
 	}
-	c.traffic = cfg.Cluster.NewTrafficMonitor()
-	c.lag.view, c.lag.monitor = c.past, cfg.Cluster.GroupMonitor(c.currentImage)
+	c.traffic = live.NewTrafficMonitor(cfg.Cluster)
+	c.lag.view, c.lag.monitor = c.past, groups.NewMonitor(cfg.Cluster, c.currentImage)
 	c.recordReads, c.downloads = make(slots, recordReadsMax), make(slots, downloadsMax)
 	for _, p := range pages() {
 		c.mux.Handle("GET "+p.pattern(), c.handler(p))

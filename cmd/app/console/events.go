@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/internal/sleep"
 )
@@ -43,15 +43,15 @@ func (c *Console) connection() connection {
 	since := " since " + clock(status.Since) + " UTC."
 	const stale = "This page shows the last known state, and updates when the cluster is back."
 	switch status.State {
-	case inspect.ViewConnecting:
+	case live.ViewConnecting:
 		return connection{toneWarn, "Connecting to the cluster.", ""}
-	case inspect.ViewNoController:
+	case live.ViewNoController:
 		return connection{toneWarn, "The cluster has had no active controller" + since, stale}
-	case inspect.ViewUnreachable:
+	case live.ViewUnreachable:
 		return connection{toneBad, "The cluster has been unreachable" + since, stale}
-	case inspect.ViewRefused:
+	case live.ViewRefused:
 		return connection{toneBad, "The cluster refuses the console.", human.Sentences(status.Cause, status.Fix)}
-	case inspect.ViewLive:
+	case live.ViewLive:
 	}
 	return connection{Tone: toneOK, Headline: "Connected"}
 }

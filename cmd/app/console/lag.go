@@ -7,8 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
+	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/sample"
 	"github.com/skiffmq/skiff/internal/sleep"
 )
@@ -20,10 +23,10 @@ const groupItems = 4
 
 // lagSamples holds what the console remembers of consumer groups.
 type lagSamples struct {
-	monitor *inspect.GroupMonitor
+	monitor *groups.Monitor
 	pace    pace
 	// view gets the notes of each sample.
-	view *inspect.View
+	view *live.View
 	// history has the total lag by group.
 	history sample.Sampler
 }
@@ -34,7 +37,7 @@ type allGroups struct {
 	// list is sorted with problems first.
 	list     []lag.Summary
 	warnings []string
-	notes    []*inspect.Finding
+	notes    []*finding.Finding
 }
 
 func (l *lagSamples) load(ctx context.Context) (allGroups, error) {
@@ -44,7 +47,7 @@ func (l *lagSamples) load(ctx context.Context) (allGroups, error) {
 		items += groupItems + len(g.Members) + len(g.Offsets)
 	}
 	l.pace.set(items)
-	notes := inspect.GroupNotes(r, err, "")
+	notes := doctor.GroupNotes(r, err, "")
 	l.view.SetGroupNotes(notes)
 	return allGroups{r.Value, slices.SortedFunc(slices.Values(lag.Summaries(r.Value, "")), lag.ProblemsFirst), r.Warnings, notes}, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 	"github.com/skiffmq/skiff/cmd/app/inspect/sample"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
@@ -105,7 +106,7 @@ func (c *Console) currentImage(ctx context.Context) *fsm.Image {
 
 // traffic is the dot of the template "traffic". It is empty in the past.
 type traffic struct {
-	inspect.Traffic
+	live.Traffic
 	Chart chart `json:"-"`
 }
 

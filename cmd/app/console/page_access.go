@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -25,7 +26,7 @@ const (
 
 type accessData struct {
 	Verdict    verdict
-	Protection part[inspect.Protection]
+	Protection part[doctor.Protection]
 	// Origins is missing if the history cannot be read.
 	Origins part[inspect.Origins]
 	Filter  string
@@ -35,7 +36,7 @@ type accessData struct {
 	Tokens  listPage[*fsm.Token]
 	Quotas  listPage[inspect.Quota]
 	// Certificates are those of Protection.
-	Certificates listPage[inspect.Certificate]
+	Certificates listPage[doctor.Certificate]
 	Commands     []command
 }
 
@@ -72,8 +73,8 @@ type userRow struct {
 
 // accessTwin has the rows of `skiff security review` and of `skiff quota list`.
 type accessTwin struct {
-	Protection part[inspect.Protection] `json:"protection"`
-	Grants     []inspect.Grant          `json:"grants"`
+	Protection part[doctor.Protection] `json:"protection"`
+	Grants     []inspect.Grant         `json:"grants"`
 	// Missing says which of "credentials", "tokens" and "origins" Grants lacks, and why.
 	Missing map[string]failure    `json:"missing,omitempty"`
 	Quotas  part[[]inspect.Quota] `json:"quotas"`
@@ -81,7 +82,9 @@ type accessTwin struct {
 
 func (c *Console) accessPage(r *request) (*view, error) {
 	img, own := r.Image, r.User.Cluster // tokens and quotas need more than Describe on the cluster
-	awaitProtection := fetch(r, "protection", accessAge, func(ctx context.Context) (inspect.Protection, error) { return c.cluster.Protection(ctx, img) })
+	awaitProtection := fetch(r, "protection", accessAge, func(ctx context.Context) (doctor.Protection, error) {
+		return doctor.ReadProtection(ctx, c.cluster, img)
+	})
 	awaitUsers := fetch(r, "users", accessAge, c.cluster.Users)
 	awaitTokens := fetchAsUser(r, func(ctx context.Context) ([]*fsm.Token, error) { return own.Tokens(ctx, img) })
 	awaitQuotas := fetchAsUser(r, func(ctx context.Context) ([]inspect.Quota, error) { return own.Quotas(ctx, img) })
@@ -200,9 +203,9 @@ func userRowsOf(credentials []fsm.ScramCredential, origins inspect.Origins) (row
 	return rows
 }
 
-func accessVerdict(p inspect.Protection) verdict {
+func accessVerdict(p doctor.Protection) verdict {
 	detail := human.Sentences(p.Weaknesses...)
-	if i := slices.IndexFunc(p.Certificates, func(c inspect.Certificate) bool { return c.State != inspect.CertificateValid }); i >= 0 {
+	if i := slices.IndexFunc(p.Certificates, func(c doctor.Certificate) bool { return c.State != doctor.CertificateValid }); i >= 0 {
 		v := verdictOf(p.Certificates[i].Finding())
 		v.Detail = human.Sentences(v.Detail, detail)
 		return v

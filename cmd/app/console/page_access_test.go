@@ -20,6 +20,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/console/login"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -77,12 +78,12 @@ func TestAccessPageShowsGrantsWithTheirOrigin(t *testing.T) {
 
 func TestAccessPagePutsABadCertificateFirst(t *testing.T) {
 	t.Parallel()
-	valid := inspect.Certificate{State: inspect.CertificateValid}
+	valid := doctor.Certificate{State: doctor.CertificateValid}
 	for state, want := range map[string]string{
-		inspect.CertificateValid: "warn The cluster is only partly protected.", inspect.CertificateExpired: "bad The certificate of broker 2 on listener SSL expired at 1970",
-		inspect.CertificateExpiresSoon: "warn The certificate of broker 2 is valid only until 1970-01-01", inspect.CertificateNotReloaded: "warn Broker 2 cannot load its new certificate",
+		doctor.CertificateValid: "warn The cluster is only partly protected.", doctor.CertificateExpired: "bad The certificate of broker 2 on listener SSL expired at 1970",
+		doctor.CertificateExpiresSoon: "warn The certificate of broker 2 is valid only until 1970-01-01", doctor.CertificateNotReloaded: "warn Broker 2 cannot load its new certificate",
 	} {
-		v := accessVerdict(inspect.Protection{Weaknesses: []string{"a port is open"}, Certificates: []inspect.Certificate{valid, {Role: "broker", ID: 2, Listener: "SSL", State: state, Expires: time.Unix(0, 0).UTC()}}})
+		v := accessVerdict(doctor.Protection{Weaknesses: []string{"a port is open"}, Certificates: []doctor.Certificate{valid, {Role: "broker", ID: 2, Listener: "SSL", State: state, Expires: time.Unix(0, 0).UTC()}}})
 		if got := fmt.Sprint(v.Tone, " ", v.Headline); !strings.HasPrefix(got, want) || !strings.HasSuffix(v.Detail, "A port is open.") {
 			t.Errorf("%s: got %+v", state, v)
 		}

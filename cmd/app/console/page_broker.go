@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -20,8 +21,8 @@ type brokerData struct {
 	Measurement measurement
 	Traffic     traffic
 	// Session is nil if Progress failed, or if the controller has had no heartbeat.
-	Progress part[inspect.Progress]
-	Session  *inspect.Session
+	Progress part[doctor.Progress]
+	Session  *doctor.Session
 	// Show is "", "led" or "followed", and Partitions is a page of these replicas.
 	Show       string
 	Followed   int
@@ -36,7 +37,7 @@ type brokerData struct {
 type brokerTwin struct {
 	inspect.BrokerDetails
 	Verdict  verdict               `json:"verdict"`
-	Session  *inspect.Session      `json:"session"`
+	Session  *doctor.Session       `json:"session"`
 	Traffic  traffic               `json:"traffic"`
 	Configs  []inspect.ConfigValue `json:"effective_configs"`
 	Warnings []string              `json:"warnings"`
@@ -97,9 +98,9 @@ func (c *Console) measureBroker(r *request, b *fsm.Broker) part[inspect.Result[i
 	})()
 }
 
-func (c *Console) fetchProgress(r *request) func() part[inspect.Progress] {
-	return fetch(r, "progress", 2*time.Second, func(ctx context.Context) (inspect.Progress, error) {
-		return c.cluster.Progress(ctx)
+func (c *Console) fetchProgress(r *request) func() part[doctor.Progress] {
+	return fetch(r, "progress", 2*time.Second, func(ctx context.Context) (doctor.Progress, error) {
+		return doctor.ReadProgress(ctx, c.cluster)
 	})
 }
 

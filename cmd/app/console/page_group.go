@@ -94,7 +94,7 @@ func (c *Console) groupPage(r *request) (*view, error) {
 	if got.OK() {
 		v := past.VerdictOf(p.Finding())
 		if r.moment != nil {
-			v = v.With(slices.DeleteFunc(c.past.Facts(r.moment).AboutGroup(name, p.Coordinator), func(f *inspect.Finding) bool { return f.Kind == finding.Unchecked }))
+			v = v.With(slices.DeleteFunc(c.past.Facts(r.moment).AboutGroup(name, p.Coordinator), func(f *finding.Finding) bool { return f.Kind == finding.Unchecked }))
 		}
 		p.Verdict, p.Commands = verdictFrom(v), groupCommands(p.Group)
 		p.addPartitions(r)

@@ -17,8 +17,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/txn"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -142,7 +142,7 @@ func TestTransactionPagesShowWhatIsBlocked(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.await(path, "This id has no open transaction", "CompleteCommit")
-		var twin inspect.TransactionSurvey
+		var twin txn.Survey
 		s.await("/transactions", "1 transactional id")
 		if s.json("/transactions", &twin); len(twin.Open) != 0 || len(twin.Others) != 1 {
 			t.Errorf("the twin is %+v", twin)

@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
@@ -26,9 +29,9 @@ type overview struct {
 	Time    string  `json:"time"`
 	Verdict verdict `json:"verdict"`
 	// Doctor is the report of `skiff doctor`. It is nil in the past, and until the first examination has ended.
-	Doctor *inspect.Report `json:"doctor"`
+	Doctor *doctor.Report `json:"doctor"`
 	// Findings are the problems of Doctor that Verdict does not show in full.
-	Findings   []*inspect.Finding `json:"-"`
+	Findings   []*finding.Finding `json:"-"`
 	Partitions past.Counts        `json:"partitions"`
 	Quorum     quorumOutline      `json:"quorum"`
 	Brokers    brokersOutline     `json:"brokers"`
@@ -55,7 +58,7 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 		Partitions: summary.Counts, Bars: summary.Partitions > c.squaresMax, Moves: c.runningMoves(r),
 		Changes: m.Changes(past.Query{Limit: overviewChanges, ChangesMax: 1}).Events,
 	}
-	var diagnosis *inspect.Diagnosis
+	var diagnosis *live.Diagnosis
 	if !r.Past {
 		diagnosis = c.past.Doctor()
 		status := c.past.Status()
@@ -77,7 +80,7 @@ func (c *Console) overviewPage(r *request) (*view, error) {
 
 // diagnosis returns the last report of doctor, or nil. A new page waits a moment for a current one. A refresh does not,
 // because the new report causes another refresh.
-func (c *Console) diagnosis(r *request) *inspect.Diagnosis {
+func (c *Console) diagnosis(r *request) *live.Diagnosis {
 	ctx, cancel := r.patience()
 	defer cancel()
 	for {
@@ -94,12 +97,12 @@ func (c *Console) diagnosis(r *request) *inspect.Diagnosis {
 }
 
 // addDiagnosis adds the findings that the verdict does not show. d may be nil.
-func (o *overview) addDiagnosis(d *inspect.Diagnosis, status inspect.ViewStatus) {
+func (o *overview) addDiagnosis(d *live.Diagnosis, status live.ViewStatus) {
 	if f := o.Verdict.Finding; status.Cause != "" && (f == nil || !f.IsProblem()) { // the metadata is outdated
 		o.Verdict = verdict{toneBad, "The state of the cluster is unknown.", human.Sentences(status.Cause), advice.Args{"skiff", "doctor"}, nil}
 	}
 	if d != nil && !d.Stale {
-		o.Doctor, o.Findings = d.Report, slices.DeleteFunc(slices.Clone(d.Problems), func(f *inspect.Finding) bool { return f == o.Verdict.Finding })
+		o.Doctor, o.Findings = d.Report, slices.DeleteFunc(slices.Clone(d.Problems), func(f *finding.Finding) bool { return f == o.Verdict.Finding })
 	}
 }
 
@@ -119,7 +122,7 @@ type quorumOutline struct {
 	Tolerance *inspect.VoterSet `json:"tolerance"`
 }
 
-func quorumOutlineOf(img *fsm.Image, d *inspect.Diagnosis) quorumOutline {
+func quorumOutlineOf(img *fsm.Image, d *live.Diagnosis) quorumOutline {
 	q := quorumOutline{Active: -1}
 	if claim, ok := img.Claim(); ok {
 		q.Active = claim.NodeID

@@ -4,7 +4,9 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 )
 
@@ -15,11 +17,11 @@ const leaderEpochsMax = 10
 type partitionData struct {
 	Topic string `json:"topic"`
 	inspect.Partition
-	MinISR       int                   `json:"min_insync_replicas"`
-	Verdict      verdict               `json:"verdict"`
-	Explanation  explain.Explanation   `json:"explanation"`
-	LeaderEpochs []inspect.LeaderEpoch `json:"leader_epochs"`
-	Warnings     []string              `json:"warnings"`
+	MinISR       int                 `json:"min_insync_replicas"`
+	Verdict      verdict             `json:"verdict"`
+	Explanation  explain.Explanation `json:"explanation"`
+	LeaderEpochs []live.LeaderEpoch  `json:"leader_epochs"`
+	Warnings     []string            `json:"warnings"`
 
 	Name        string       `json:"-"`
 	Rows        []replicaRow `json:"-"`
@@ -31,7 +33,7 @@ type partitionData struct {
 type replicaRow struct {
 	inspect.ReplicaLog
 	Rack     string
-	Role     inspect.Role
+	Role     live.Role
 	Standing explain.Standing
 }
 
@@ -50,7 +52,7 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	}
 	measured := c.measureTopic(r, t.Topic, n)
 	c.awaitAdvice(r)
-	explained, err := c.past.Explain(r.moment, inspect.Question{Topic: t.Name, Partition: &n})
+	explained, err := c.past.Explain(r.moment, doctor.Question{Topic: t.Name, Partition: &n})
 	if err != nil {
 		return nil, err
 	}
@@ -61,11 +63,11 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 		Verdict: c.currentVerdict(r, c.past.PartitionVerdict(r.moment, t, n)), Explanation: explained[0],
 		Measurement: measurementOf("Offsets, lag and sizes", measured),
 	}
-	data.LeaderEpochs = memo(r, data.Name, func() []inspect.LeaderEpoch { return inspect.LeaderEpochs(r.moment, t.Topic, n, leaderEpochsMax) })
+	data.LeaderEpochs = memo(r, data.Name, func() []live.LeaderEpoch { return live.LeaderEpochs(r.moment, t.Topic, n, leaderEpochsMax) })
 	data.Why = memo(r, data.Name, func() []past.Event { return r.moment.Why(past.Partition(t.Name, n), whyMax) })
 	data.Warnings = data.Measurement.notes()
 	for _, log := range data.Logs {
-		row := replicaRow{ReplicaLog: log, Role: inspect.RoleOf(state, log.Broker), Standing: c.past.Facts(r.moment, log.Broker).OfReplica(state, log.Broker)}
+		row := replicaRow{ReplicaLog: log, Role: live.RoleOf(state, log.Broker), Standing: c.past.Facts(r.moment, log.Broker).OfReplica(state, log.Broker)}
 		if b, ok := r.Image.Broker(log.Broker); ok {
 			row.Rack = b.Rack
 		}

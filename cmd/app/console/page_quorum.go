@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 )
 
@@ -21,7 +23,7 @@ const (
 
 type quorumData struct {
 	Verdict  verdict
-	Progress part[inspect.Progress]
+	Progress part[doctor.Progress]
 	// Offset is the newest metadata offset that a node has applied.
 	Offset   int64
 	Epoch    int64
@@ -49,7 +51,7 @@ type sessionRow struct {
 	ID       int32
 	Standing explain.Standing
 	// Session is nil if the controller has had no heartbeat.
-	Session *inspect.Session
+	Session *doctor.Session
 	Lag     int64
 	Stale   bool
 }
@@ -69,7 +71,7 @@ type termLane struct {
 
 // quorumTwin adds to the output of `skiff quorum status`. Only the terms have a past.
 type quorumTwin struct {
-	*inspect.Progress
+	*doctor.Progress
 	Verdict verdict     `json:"verdict"`
 	Terms   []past.Term `json:"terms"`
 }
@@ -77,7 +79,7 @@ type quorumTwin struct {
 func (c *Console) quorumPage(r *request) (*view, error) {
 	terms := r.moment.Terms(termsMax)
 	data := quorumData{
-		Progress: c.fetchProgress(r)(), Offset: r.Offset, Epoch: r.Image.ControllerEpoch(), Verdict: c.currentVerdict(r, inspect.TermVerdict(r.moment)),
+		Progress: c.fetchProgress(r)(), Offset: r.Offset, Epoch: r.Image.ControllerEpoch(), Verdict: c.currentVerdict(r, live.TermVerdict(r.moment)),
 		Commands: []command{
 			{"Hand over to another voter", "skiff quorum transfer"}, {"Add a voter", "skiff quorum add ID@HOST:PORT"},
 			{"Replace a voter that has lost its disk", "skiff quorum replace ID"}, {"Save a snapshot of the metadata", "skiff snapshot save FILE"},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -39,7 +40,7 @@ type partitionRow struct {
 	inspect.Partition
 	Health past.Health
 	// Roles is parallel to topicData.Columns. A broker without a replica has "".
-	Roles []inspect.Role
+	Roles []live.Role
 }
 
 // topicTwin adds to an element of the output of `skiff topic describe`.
@@ -68,7 +69,7 @@ func (c *Console) topicPage(r *request) (*view, error) {
 	configs := fetchConfigs(r, fsm.TopicResource(t.Name), nil)
 	measured := c.measureTopic(r, t.Topic)
 	c.awaitAdvice(r)
-	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return inspect.WorstPartitions(t) })
+	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return live.WorstPartitions(t) })
 	data := topicData{
 		topicRow: topicRowOf(t, measured.Value.Value.sizes),
 		Verdict:  c.currentVerdict(r, c.past.TopicVerdict(r.moment, t, examples)), Offsets: measured.Value.Value.offsets, Measurement: measurementOf("Offsets and sizes", measured),
@@ -141,7 +142,7 @@ func (c *Console) setMatrix(r *request, d *topicData, shown inspect.Topic) {
 		state, _ := d.Topic.Partition(p.Partition)
 		row := partitionRow{Partition: p, Health: past.HealthOf(state, d.MinISR)}
 		for _, column := range d.Columns {
-			row.Roles = append(row.Roles, inspect.RoleOf(state, column.ID))
+			row.Roles = append(row.Roles, live.RoleOf(state, column.ID))
 		}
 		d.Rows = append(d.Rows, row)
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
+	"github.com/skiffmq/skiff/cmd/app/inspect/txn"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 )
@@ -22,8 +24,8 @@ type transactionPaces struct{ ids, partitions pace }
 
 // blockage is what the partitions say about transactions.
 type blockage struct {
-	Blocked part[map[string]inspect.BlockedPartition] `json:"blocked_partitions"`
-	Hanging part[[]inspect.OpenTransaction]           `json:"hanging"`
+	Blocked part[map[string]txn.BlockedPartition] `json:"blocked_partitions"`
+	Hanging part[[]txn.OpenTransaction]           `json:"hanging"`
 	// Warnings are those of all parts of the page.
 	Warnings []string `json:"warnings"`
 }
@@ -31,17 +33,17 @@ type blockage struct {
 // blockageOf searches for hanging transactions with the rights of the user, because that needs Read.
 func (c *Console) blockageOf(r *request) (b blockage) {
 	img, cluster := r.Image, r.User.Cluster
-	blocked := fetch(r, "blocked", c.transactions.partitions.maxAge(), func(ctx context.Context) (inspect.Result[map[string]inspect.BlockedPartition], error) {
+	blocked := fetch(r, "blocked", c.transactions.partitions.maxAge(), func(ctx context.Context) (inspect.Result[map[string]txn.BlockedPartition], error) {
 		if img != nil {
 			c.transactions.partitions.set(replicasIn(img))
 		}
-		return c.cluster.BlockedPartitions(ctx, img)
+		return txn.BlockedPartitions(ctx, c.cluster, img)
 	})()
-	b.Blocked = part[map[string]inspect.BlockedPartition]{Value: blocked.Value.Value, Err: blocked.Err}
-	b.Hanging, b.Warnings = part[[]inspect.OpenTransaction]{Value: []inspect.OpenTransaction{}, Err: blocked.Err}, append([]string{}, blocked.Value.Warnings...)
+	b.Blocked = part[map[string]txn.BlockedPartition]{Value: blocked.Value.Value, Err: blocked.Err}
+	b.Hanging, b.Warnings = part[[]txn.OpenTransaction]{Value: []txn.OpenTransaction{}, Err: blocked.Err}, append([]string{}, blocked.Value.Warnings...)
 	if partitions := b.Blocked.Value; len(partitions) > 0 {
-		hanging := fetch(r, "hanging/"+r.User.Name, 3*measureAge(len(partitions)), func(ctx context.Context) (inspect.Result[[]inspect.OpenTransaction], error) {
-			return cluster.HangingIn(ctx, img, partitions)
+		hanging := fetch(r, "hanging/"+r.User.Name, 3*measureAge(len(partitions)), func(ctx context.Context) (inspect.Result[[]txn.OpenTransaction], error) {
+			return txn.HangingIn(ctx, cluster, img, partitions)
 		})()
 		b.Hanging.Value, b.Hanging.Err, b.Warnings = hanging.Value.Value, hanging.Err, append(b.Warnings, hanging.Value.Warnings...)
 	}
@@ -49,7 +51,7 @@ func (c *Console) blockageOf(r *request) (b blockage) {
 }
 
 type hangingRow struct {
-	inspect.OpenTransaction
+	txn.OpenTransaction
 	// Held is the number of offsets from its start to the end of the partition, or 0 if that is unknown.
 	Held int64
 }
@@ -59,7 +61,7 @@ func (h hangingRow) Command(verb string) string {
 	return fmt.Sprintf("skiff txn %s %s --start-offset %d", verb, h.PartitionName(), h.StartOffset)
 }
 
-func (b blockage) hangingRows(list []inspect.OpenTransaction) (rows []hangingRow) {
+func (b blockage) hangingRows(list []txn.OpenTransaction) (rows []hangingRow) {
 	for _, t := range list {
 		rows = append(rows, hangingRow{t, max(b.Blocked.Value[t.PartitionName()].End-t.StartOffset, 0)})
 	}
@@ -67,20 +69,20 @@ func (b blockage) hangingRows(list []inspect.OpenTransaction) (rows []hangingRow
 }
 
 type transactionRow struct {
-	inspect.Transaction
+	txn.Transaction
 	Age time.Duration
 	// Blocks has the first partitions. Stable and End are 0 in those that are not known to be blocked.
-	Blocks []inspect.BlockedPartition
+	Blocks []txn.BlockedPartition
 	More   int
 	// Held is the number of offsets behind an open transaction in all of its partitions.
 	Held int64
 }
 
 // Long reports whether the transaction needs attention.
-func (t transactionRow) Long() bool { return t.Age >= inspect.LongTransaction }
+func (t transactionRow) Long() bool { return t.Age >= doctor.LongTransaction }
 
 // rowOf returns a transaction that shows the partitions with the given names.
-func (b blockage) rowOf(t inspect.Transaction, shown []string) transactionRow {
+func (b blockage) rowOf(t txn.Transaction, shown []string) transactionRow {
 	row := transactionRow{Transaction: t, Age: t.OpenFor(time.Now()), More: len(t.Partitions) - len(shown)}
 	for _, name := range t.Partitions {
 		row.Held += b.Blocked.Value[name].Held()
@@ -95,7 +97,7 @@ func (b blockage) rowOf(t inspect.Transaction, shown []string) transactionRow {
 
 // openVerdict describes an open transaction, and what its coordinator will do.
 func openVerdict(t transactionRow) verdict {
-	v := verdictOf(inspect.OpenFinding(t.ProducerID, t.Age, t.Partitions))
+	v := verdictOf(doctor.OpenFinding(t.ProducerID, t.Age, t.Partitions))
 	if t.State != "Ongoing" {
 		v.Detail = "Its outcome is decided, and the coordinator is writing the markers."
 	} else if left := t.Timeout() - t.Age; left > 0 {
@@ -111,14 +113,14 @@ type transactionList struct {
 	Filter                             string
 	HangingRows                        []hangingRow
 	Open                               []transactionRow
-	Others                             []inspect.ListedTransaction
+	Others                             []txn.ListedTransaction
 	HangingPager, OpenPager, RestPager pager
 }
 
 func (c *Console) transactionsPage(r *request) (*view, error) {
 	img := r.Image
-	wait := fetch(r, "", c.transactions.ids.maxAge(), func(ctx context.Context) (inspect.Result[inspect.TransactionSurvey], error) {
-		s, err := c.cluster.SurveyTransactions(ctx, img)
+	wait := fetch(r, "", c.transactions.ids.maxAge(), func(ctx context.Context) (inspect.Result[txn.Survey], error) {
+		s, err := txn.ReadSurvey(ctx, c.cluster, img)
 		c.transactions.ids.set(groupItems*len(s.Value.Open) + len(s.Value.Others)/4)
 		return s, err
 	})
@@ -127,25 +129,25 @@ func (c *Console) transactionsPage(r *request) (*view, error) {
 	p.Err, p.Warnings = got.Err, append(p.Warnings, got.Value.Warnings...)
 	if r.wantsJSON() {
 		return &view{JSON: struct {
-			inspect.TransactionSurvey
+			txn.Survey
 			blockage
 		}{survey, p.blockage}}, got.Err
 	}
 	p.Verdict = p.verdictOf(survey)
-	open := slices.DeleteFunc(slices.Clone(survey.Open), func(t inspect.Transaction) bool { return !matches(t.TransactionalID, p.Filter) })
+	open := slices.DeleteFunc(slices.Clone(survey.Open), func(t txn.Transaction) bool { return !matches(t.TransactionalID, p.Filter) })
 	open, p.OpenPager = paginateBy(r, "open", open, rowsMax)
 	for _, t := range open {
 		p.Open = append(p.Open, p.rowOf(t, t.Partitions[:min(len(t.Partitions), blockedMax)]))
 	}
-	p.Others, p.RestPager = paginate(r, slices.DeleteFunc(slices.Clone(survey.Others), func(t inspect.ListedTransaction) bool { return !matches(t.TransactionalID, p.Filter) }), rowsMax)
+	p.Others, p.RestPager = paginate(r, slices.DeleteFunc(slices.Clone(survey.Others), func(t txn.ListedTransaction) bool { return !matches(t.TransactionalID, p.Filter) }), rowsMax)
 	p.HangingRows, p.HangingPager = paginateBy(r, "hanging", p.hangingRows(p.Hanging.Value), readersMax)
 	return &view{Title: "Transactions", Data: p}, nil
 }
 
-func (p *transactionList) verdictOf(s inspect.TransactionSurvey) verdict {
+func (p *transactionList) verdictOf(s txn.Survey) verdict {
 	switch {
 	case len(p.Hanging.Value) > 0:
-		return verdictOf(inspect.HangingProblem(p.Hanging.Value))
+		return verdictOf(doctor.HangingProblem(p.Hanging.Value))
 	case len(s.Open) > 0 && p.rowOf(s.Open[0], nil).Long():
 		return openVerdict(p.rowOf(s.Open[0], nil))
 	case p.Err != nil || len(p.Warnings) > 0: // the page says what is unknown
@@ -169,10 +171,10 @@ type transactionDetails struct {
 
 func (c *Console) transactionPage(r *request) (*view, error) {
 	id, img := r.name("id"), r.Image
-	wait, groups := fetch(r, id, 2*time.Second, func(ctx context.Context) (inspect.Transaction, error) {
-		found, err := c.cluster.DescribeTransactions(ctx, img, []string{id})
+	wait, groups := fetch(r, id, 2*time.Second, func(ctx context.Context) (txn.Transaction, error) {
+		found, err := txn.Describe(ctx, c.cluster, img, []string{id})
 		if err != nil {
-			return inspect.Transaction{}, err
+			return txn.Transaction{}, err
 		}
 		return found.Value[0], advice.ItemError(id, found.Value[0].Err)
 	}), c.allGroups(r)
@@ -181,13 +183,13 @@ func (c *Console) transactionPage(r *request) (*view, error) {
 		return nil, notFound("the page Transactions lists the existing ones", "there is no transactional id %q", id)
 	}
 	if r.wantsJSON() {
-		return &view{JSON: []inspect.Transaction{got.Value}}, got.Err
+		return &view{JSON: []txn.Transaction{got.Value}}, got.Err
 	}
 	var shown []string
 	shown, p.Pager = paginate(r, got.Value.Partitions, rowsMax)
 	p.transactionRow, p.Missing = p.rowOf(got.Value, shown), got.Err
 	p.TransactionalID = id
-	own := slices.DeleteFunc(slices.Clone(p.Hanging.Value), func(t inspect.OpenTransaction) bool { return t.Owner == nil || t.Owner.TransactionalID != id })
+	own := slices.DeleteFunc(slices.Clone(p.Hanging.Value), func(t txn.OpenTransaction) bool { return t.Owner == nil || t.Owner.TransactionalID != id })
 	p.HangingRows, p.HangingPager = paginateBy(r, "hanging", p.hangingRows(own), readersMax)
 	for i, b := range p.Blocks {
 		if len(p.Readers) < blockedMax && (i == 0 || b.Topic != p.Blocks[i-1].Topic) && !isInternal(b.Topic) {
@@ -196,7 +198,7 @@ func (c *Console) transactionPage(r *request) (*view, error) {
 	}
 	switch {
 	case len(own) > 0:
-		p.Verdict = verdictOf(inspect.HangingProblem(own))
+		p.Verdict = verdictOf(doctor.HangingProblem(own))
 	case p.IsOpen():
 		p.Verdict = openVerdict(p.transactionRow)
 	case p.State == "Blocked":

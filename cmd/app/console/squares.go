@@ -7,8 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/live"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 )
 
@@ -115,21 +116,21 @@ func (c *Console) whyOf(r *request, topics []past.TopicSummary) *partitionWhy {
 	why := &partitionWhy{Topic: t.Name, Partition: n, Health: past.HealthOf(p, t.MinISR), Causes: r.moment.Why(past.Partition(t.Name, n), overviewCauses)}
 	why.Class = healthClass[why.Health]
 	for _, id := range p.Replicas {
-		role := inspect.RoleOf(p, id)
+		role := live.RoleOf(p, id)
 		line := nodeLine{id, string(role), roleMarks[role]}
 		if b, ok := r.Image.Broker(id); !ok || b.Fenced {
 			line.State, line.Mark = "down", "bad"
 		}
 		why.Replicas = append(why.Replicas, line)
 	}
-	list, err := c.past.Explain(r.moment, inspect.Question{Topic: t.Name, Partition: &n})
+	list, err := c.past.Explain(r.moment, doctor.Question{Topic: t.Name, Partition: &n})
 	if why.Explanation.Err = err; len(list) > 0 {
 		why.Explanation.Value = list[0]
 	}
 	return why
 }
 
-var roleMarks = map[inspect.Role]string{inspect.RoleLeader: "lead", inspect.RoleInSync: "ok", inspect.RoleOutOfSync: "warn", inspect.RoleJoining: "off"}
+var roleMarks = map[live.Role]string{live.RoleLeader: "lead", live.RoleInSync: "ok", live.RoleOutOfSync: "warn", live.RoleJoining: "off"}
 
 func byWorstHealth(a, b past.TopicSummary) int {
 	_, first := a.Worst()

@@ -27,10 +27,10 @@ type Admin struct {
 	Kafka *kgo.Client
 	// Dial returns another client with the same bootstrap servers and credentials. The caller closes it.
 	Dial func(overrides ...kgo.Opt) (*kgo.Client, error)
-	// timeout is that of the whole call.
-	timeout time.Duration
-	// warnings are returned by [Cluster.WithAdmin].
-	warnings []string
+	// Timeout is that of the whole call.
+	Timeout time.Duration
+	// Warnings are returned by [Cluster.WithAdmin].
+	Warnings []string
 	// private is set if Kafka is not the client of the Cluster.
 	private      bool
 	awaitBrokers func(context.Context, *kgo.Client) error
@@ -52,18 +52,18 @@ func (c *Cluster) WithAdminAt(ctx context.Context, img *fsm.Image, do func(conte
 		return servers.Warnings, err
 	}
 	defer c.releaseKafka(cl)
-	a := &Admin{timeout: c.cfg.Timeout, awaitBrokers: c.awaitBrokers, warnings: servers.Warnings}
+	a := &Admin{Timeout: c.cfg.Timeout, awaitBrokers: c.awaitBrokers, Warnings: servers.Warnings}
 	a.Dial = func(overrides ...kgo.Opt) (*kgo.Client, error) { return c.cfg.DialBrokers(servers.Value, overrides...) }
 	a.use(cl, false)
 	defer a.closePrivate()
 	err = do(ctx, a)
 	if _, ok := errors.AsType[*exit.Error](err); ok || err == nil {
-		return a.warnings, err
+		return a.Warnings, err
 	}
 	if refused, ok := errors.AsType[*kerr.Error](err); ok {
-		return a.warnings, exit.Failed(advice.ForError(refused), "%s", advice.KafkaMessage(refused, ""))
+		return a.Warnings, exit.Failed(advice.ForError(refused), "%s", advice.KafkaMessage(refused, ""))
 	}
-	return a.warnings, exit.Failed("check the brokers with `skiff broker list`; a listener with TLS or SASL needs a matching --command-config",
+	return a.Warnings, exit.Failed("check the brokers with `skiff broker list`; a listener with TLS or SASL needs a matching --command-config",
 		"brokers at %s: %w", strings.Join(servers.Value, ", "), err)
 }
 
@@ -71,7 +71,7 @@ func (c *Cluster) WithAdminAt(ctx context.Context, img *fsm.Image, do func(conte
 func (a *Admin) use(cl *kgo.Client, private bool) {
 	a.closePrivate()
 	a.Kafka, a.Client, a.private = cl, kadm.NewClient(cl), private
-	a.SetTimeoutMillis(int32(max(a.timeout/2, time.Second).Milliseconds()))
+	a.SetTimeoutMillis(int32(max(a.Timeout/2, time.Second).Milliseconds()))
 }
 
 func (a *Admin) closePrivate() {
@@ -85,13 +85,13 @@ func (a *Admin) ReadCurrent(ctx context.Context, read func() error) error {
 	behind := a.awaitBrokers(ctx, a.Kafka)
 	err := read()
 	if err == nil && behind != nil {
-		a.warnings = append(a.warnings, fmt.Sprint("the result may be stale: ", behind))
+		a.Warnings = append(a.Warnings, fmt.Sprint("the result may be stale: ", behind))
 	}
 	return err
 }
 
-// hasTopic reports whether a topic exists. Before it returns false, it lets lagging brokers catch up.
-func (a *Admin) hasTopic(ctx context.Context, name string) (bool, error) {
+// HasTopic reports whether a topic exists. Before it returns false, it lets lagging brokers catch up.
+func (a *Admin) HasTopic(ctx context.Context, name string) (bool, error) {
 	topics, err := a.ListTopicsWithInternal(ctx, name)
 	if err != nil || topics.Has(name) {
 		return err == nil, err
@@ -108,7 +108,7 @@ func (a *Admin) hasTopic(ctx context.Context, name string) (bool, error) {
 func (a *Admin) RetryDial(ctx context.Context, send func() error) error {
 	for {
 		err := send()
-		if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" || !sleep.For(ctx, pollInterval) {
+		if dial, ok := errors.AsType[*net.OpError](err); !ok || dial.Op != "dial" || !sleep.For(ctx, PollInterval) {
 			return err
 		}
 		cl, err := a.Dial()
@@ -166,7 +166,7 @@ func (c *Cluster) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 	ctx, cancel := WithCatchUpTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	var quorum *client.Client
-	if c.identify(ctx) == nil {
+	if c.Identify(ctx) == nil {
 		quorum = c.quorum
 	}
 	target := int64(-1)
@@ -191,11 +191,11 @@ func (c *Cluster) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 				behind = fmt.Errorf("broker %d is behind metadata offset %d", id, target-1)
 			}
 		}
-		if behind == nil || !sleep.For(ctx, pollInterval) {
+		if behind == nil || !sleep.For(ctx, PollInterval) {
 			return behind
 		}
 	}
 }
 
-// denialPause is the time after which a denied request is sent again. Each denial is a line in the audit log.
-const denialPause = 5 * time.Minute
+// DenialPause is the time after which a denied request is sent again. Each denial is a line in the audit log.
+const DenialPause = 5 * time.Minute

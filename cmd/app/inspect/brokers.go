@@ -216,7 +216,7 @@ func (a *Admin) brokers(ctx context.Context, wanted func(int32) bool) (list []Br
 		}
 	}
 	slices.SortFunc(list, func(a, b BrokerDetails) int { return cmp.Compare(a.ID, b.ID) })
-	a.warnings = append(a.warnings, "the counts cover the topics that you may describe; pass --controllers to see all of them, and whether a broker is drained")
+	a.Warnings = append(a.Warnings, "the counts cover the topics that you may describe; pass --controllers to see all of them, and whether a broker is drained")
 	a.addDisks(ctx, list)
 	return list, nil
 }

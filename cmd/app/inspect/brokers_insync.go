@@ -41,7 +41,7 @@ func (c *Cluster) ServedReadiness(ctx context.Context, id int32) (r Result[Readi
 // awaitBroker gives a broker some time to apply the metadata that the active controller has now.
 func (a *Admin) awaitBroker(ctx context.Context, id int32) (r Readiness, _ error) {
 	r.Broker.ID = id
-	catchUp, cancel := WithCatchUpTimeout(ctx, a.timeout)
+	catchUp, cancel := WithCatchUpTimeout(ctx, a.Timeout)
 	defer cancel()
 	for target := int64(-1); ; {
 		now, err := fetchOffsets(ctx, nil, a.Kafka)
@@ -58,7 +58,7 @@ func (a *Admin) awaitBroker(ctx context.Context, id int32) (r Readiness, _ error
 		if r.HeardMs = now.heardMs[id]; applied >= target {
 			return r, nil
 		}
-		if !registered || !sleep.For(catchUp, 4*pollInterval) {
+		if !registered || !sleep.For(catchUp, 4*PollInterval) {
 			r.Obstacle = fmt.Errorf("broker %d is not running, or has not applied the current metadata", id)
 			return r, nil
 		}
@@ -68,11 +68,11 @@ func (a *Admin) awaitBroker(ctx context.Context, id int32) (r Readiness, _ error
 // checkInSync asks the broker itself, because another one may have older metadata.
 func (a *Admin) checkInSync(ctx context.Context, r *Readiness) error {
 	id := r.Broker.ID
-	dirs, silent := askEach[*kmsg.DescribeLogDirsResponse](ctx, a, map[int32]kmsg.Request{id: kmsg.NewPtrDescribeLogDirsRequest()})
+	dirs, silent := AskEach[*kmsg.DescribeLogDirsResponse](ctx, a, map[int32]kmsg.Request{id: kmsg.NewPtrDescribeLogDirsRequest()})
 	if r.Obstacle = silent[id]; r.Obstacle != nil {
 		return nil
 	}
-	served, silent := askEach[*kmsg.MetadataResponse](ctx, a, map[int32]kmsg.Request{id: kmsg.NewPtrMetadataRequest()})
+	served, silent := AskEach[*kmsg.MetadataResponse](ctx, a, map[int32]kmsg.Request{id: kmsg.NewPtrMetadataRequest()})
 	if r.Obstacle = silent[id]; r.Obstacle != nil {
 		return nil
 	}

@@ -74,7 +74,7 @@ func (d BrokerDetails) WithSizes(replicas []BrokerReplica) []BrokerReplica {
 // MeasureBrokers adds disks, sizes and connections to brokers that were taken from img. Disks and connections come from
 // the quorum, so they are there even if this machine cannot reach the brokers. It warns about what it cannot read.
 func (c *Cluster) MeasureBrokers(ctx context.Context, img *fsm.Image, list []BrokerDetails) (warnings []string) {
-	reports, err := c.healthReports(ctx)
+	reports, err := c.HealthReports(ctx)
 	if err != nil {
 		warnings = append(warnings, "cannot read the health reports of the brokers: "+client.Reason(err))
 	}
@@ -96,13 +96,13 @@ func (c *Cluster) MeasureBrokers(ctx context.Context, img *fsm.Image, list []Bro
 	return append(warnings, more...)
 }
 
-// healthReports returns the newest report of each broker that still sends them. Every quorum node has them, so it waits
+// HealthReports returns the newest report of each broker that still sends them. Every quorum node has them, so it waits
 // only briefly after the first response.
-func (c *Cluster) healthReports(ctx context.Context) (map[int32]*quorumv1.HealthReport, error) {
-	if err := c.identify(ctx); err != nil {
+func (c *Cluster) HealthReports(ctx context.Context) (map[int32]*quorumv1.HealthReport, error) {
+	if err := c.Identify(ctx); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(hungAfter, c.cfg.Timeout/5))
+	ctx, cancel := context.WithTimeout(ctx, min(HungAfter, c.cfg.Timeout/5))
 	defer cancel()
 	type response struct {
 		reports []*quorumv1.HealthReport
@@ -128,7 +128,7 @@ func (c *Cluster) healthReports(ctx context.Context) (map[int32]*quorumv1.Health
 			defer time.AfterFunc(slowNodeGrace, cancel).Stop()
 		}
 		for _, report := range r.reports {
-			if other, ok := newest[report.GetBrokerId()]; milliseconds(report.GetAgeMs()) <= healthAgeMax && (!ok || report.GetAgeMs() < other.GetAgeMs()) {
+			if other, ok := newest[report.GetBrokerId()]; Milliseconds(report.GetAgeMs()) <= HealthAgeMax && (!ok || report.GetAgeMs() < other.GetAgeMs()) {
 				newest[report.GetBrokerId()] = report
 			}
 		}
@@ -148,7 +148,7 @@ func (b *Broker) addHealth(h *quorumv1.BrokerHealth) {
 			Path: d.GetPath(), ID: DirectoryText(d.GetDirectoryId()), Error: d.GetError(), FreeBytes: d.GetFreeBytes(), TotalBytes: d.GetTotalBytes(),
 			State: strings.ToLower(strings.TrimPrefix(d.GetState().String(), "DIRECTORY_STATE_")),
 		}
-		if disk.Cordoned = slices.Contains(b.Cordoned, disk.ID); disk.State == DiskOK && isNearlyFull(d) {
+		if disk.Cordoned = slices.Contains(b.Cordoned, disk.ID); disk.State == DiskOK && IsNearlyFull(d) {
 			disk.State = DiskNearlyFull
 		}
 		b.Disks = append(b.Disks, disk)
@@ -164,7 +164,7 @@ func (a *Admin) addDisks(ctx context.Context, list []BrokerDetails) {
 			requests[d.ID] = kmsg.NewPtrDescribeLogDirsRequest()
 		}
 	}
-	responses, silent := askEach[*kmsg.DescribeLogDirsResponse](ctx, a, requests)
+	responses, silent := AskEach[*kmsg.DescribeLogDirsResponse](ctx, a, requests)
 	a.warnSilent(silent)
 	for i := range list {
 		resp := responses[list[i].ID]
@@ -212,5 +212,16 @@ func diskOf(dir kmsg.DescribeLogDirsResponseDir) Disk {
 	return d
 }
 
-// healthAgeMax is how long a health report describes the present. Brokers send one every 2 s.
-const healthAgeMax = 7 * time.Second
+// HealthAgeMax is how long a health report describes the present. Brokers send one every 2 s.
+const HealthAgeMax = 7 * time.Second
+
+// Milliseconds converts a field of a status message.
+func Milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+
+// nearlyFullShare is the share of a disk that should stay free: 1/16.
+const nearlyFullShare = 16
+
+// IsNearlyFull reports whether a directory will soon reach its reserve.
+func IsNearlyFull(d *quorumv1.DirectoryHealth) bool {
+	return d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2)
+}

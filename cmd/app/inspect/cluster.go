@@ -1,5 +1,3 @@
-// Package inspect reads the state of a cluster and diagnoses it. It changes nothing and prints nothing: the caller
-// formats the results. An error that has a next step is an [exit.Error].
 package inspect
 
 import (
@@ -23,10 +21,10 @@ import (
 )
 
 const (
-	// hungAfter is added to a request's own timeout. After that, the client tries another broker.
-	hungAfter = 2 * time.Second
-	// nodePoll is the time between two status requests to a node.
-	nodePoll = 100 * time.Millisecond
+	// HungAfter is added to a request's own timeout. After that, the client tries another broker.
+	HungAfter = 2 * time.Second
+	// NodePoll is the time between two status requests to a node.
+	NodePoll = 100 * time.Millisecond
 )
 
 // ErrOnlyBrokers is returned when a call needs the quorum, and there are no addresses of quorum nodes.
@@ -88,7 +86,7 @@ type Cluster struct {
 // New returns a Cluster. It connects on first use.
 func New(cfg Config) *Cluster {
 	c := &Cluster{cfg: cfg}
-	if c.quorum, c.quorumErr = cfg.dialQuorum(cfg.Controllers); c.quorumErr == nil {
+	if c.quorum, c.quorumErr = cfg.DialQuorum(cfg.Controllers); c.quorumErr == nil {
 		c.quorum.SetClusterID(cfg.ClusterID)
 	}
 	return c
@@ -115,6 +113,15 @@ func (c *Cluster) ReloadCertificates(ctx context.Context) {
 	}
 }
 
+// Config returns the argument of [New].
+func (c *Cluster) Config() Config { return c.cfg }
+
+// QuorumClient returns the client of the quorum. It is nil if [Cluster.QuorumErr] returns an error.
+func (c *Cluster) QuorumClient() *client.Client { return c.quorum }
+
+// QuorumErr returns why the quorum cannot be used, for example [ErrOnlyBrokers], or nil.
+func (c *Cluster) QuorumErr() error { return c.quorumErr }
+
 // ClusterID returns the cluster id, or "" if it is not known yet.
 func (c *Cluster) ClusterID() string {
 	if c.quorum == nil {
@@ -123,9 +130,9 @@ func (c *Cluster) ClusterID() string {
 	return c.quorum.ClusterID()
 }
 
-// identify must precede each use of the metadata. It fails if the addresses lead to different clusters. After its
+// Identify must precede each use of the metadata. It fails if the addresses lead to different clusters. After its
 // first success, the client itself rejects the nodes of other clusters.
-func (c *Cluster) identify(ctx context.Context) error {
+func (c *Cluster) Identify(ctx context.Context) error {
 	if c.quorumErr != nil || c.quorum.ClusterID() != "" || len(c.cfg.Controllers) == 1 {
 		return c.quorumErr
 	}
@@ -197,7 +204,7 @@ func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers
 	}
 	live := false
 	for b := range img.Brokers() {
-		if i := c.cfg.ownListener(b); img.ServesClients(b) && i >= 0 {
+		if i := c.cfg.OwnListener(b); img.ServesClients(b) && i >= 0 {
 			servers.Value = append(servers.Value, b.Listeners[i].Address())
 		}
 		live = live || !b.Fenced
@@ -211,12 +218,13 @@ func (c *Cluster) bootstrapServers(ctx context.Context, img *fsm.Image) (servers
 	return servers, err
 }
 
-// ownListener returns the index of the broker's first listener with the protocol of the credentials, or -1.
-func (cfg Config) ownListener(b *fsm.Broker) int {
+// OwnListener returns the index of the broker's first listener with the protocol of the credentials, or -1.
+func (cfg Config) OwnListener(b *fsm.Broker) int {
 	return slices.IndexFunc(b.Listeners, func(l fsm.Listener) bool { return l.SecurityProtocol == cfg.Credentials.ProtocolID() })
 }
 
-func (cfg Config) dialQuorum(controllers []string) (*client.Client, error) {
+// DialQuorum returns a new client of the given quorum nodes.
+func (cfg Config) DialQuorum(controllers []string) (*client.Client, error) {
 	if len(controllers) == 0 {
 		return nil, ErrOnlyBrokers
 	}
@@ -230,7 +238,7 @@ func (cfg Config) dialQuorum(controllers []string) (*client.Client, error) {
 func (cfg Config) DialBrokers(servers []string, overrides ...kgo.Opt) (*kgo.Client, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", cfg.Version),
-		kgo.RetryTimeout(cfg.Timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter),
+		kgo.RetryTimeout(cfg.Timeout), kgo.DialTimeout(HungAfter), kgo.RequestTimeoutOverhead(HungAfter),
 	}
 	if cfg.ClientID != "" {
 		options = append(options, kgo.ClientID(cfg.ClientID))
@@ -249,7 +257,7 @@ func (cfg Config) DialBrokers(servers []string, overrides ...kgo.Opt) (*kgo.Clie
 	}
 	if dial != nil {
 		options = append(options, kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, hungAfter)
+			ctx, cancel := context.WithTimeout(ctx, HungAfter)
 			defer cancel()
 			return dial(ctx, cmp.Or(cfg.Redirects[address], address))
 		}))

@@ -164,7 +164,7 @@ func (o Origins) with(history Events) Origins {
 
 // Users returns the SCRAM credentials without salts and keys. It needs Describe on the cluster.
 func (c *Cluster) Users(ctx context.Context) (list []fsm.ScramCredential, _ error) {
-	if err := c.identify(ctx); err != nil {
+	if err := c.Identify(ctx); err != nil {
 		return nil, err
 	}
 	resp, err := c.quorum.ListScramCredentials(ctx, &controllerv1.ListScramCredentialsRequest{})

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -64,7 +65,7 @@ func (c *Cluster) History(ctx context.Context, req *quorumv1.HistoryRequest) (r 
 			return r, err
 		}
 		req = proto.CloneOf(req)
-		req.Topic, req.PartitionId = PartitionOf(req.GetTopic(), topicIn(img.Value))
+		req.Topic, req.PartitionId = PartitionOf(req.GetTopic(), TopicIn(img.Value))
 	}
 	t, err := c.Events(ctx, req)
 	if err != nil {
@@ -189,17 +190,17 @@ func subjectOf(req *quorumv1.HistoryRequest) string {
 
 // tryNodes calls send for each reachable quorum node until it succeeds, starting with the active controller.
 func (c *Cluster) tryNodes(ctx context.Context, what string, send func(address string) error) error {
-	if err := c.identify(ctx); err != nil {
+	if err := c.Identify(ctx); err != nil {
 		return err
 	}
 	status := FetchQuorum(ctx, c.quorum, c.cfg.Controllers)
-	if !slices.ContainsFunc(status.Nodes, Node.reachable) {
+	if !slices.ContainsFunc(status.Nodes, Node.Reachable) {
 		return status.whyUnusable(what)
 	}
 	var faults error
 	for _, wantActive := range []bool{true, false} {
 		for _, n := range status.Nodes {
-			if n.Active != wantActive || n.silent() {
+			if n.Active != wantActive || n.Silent() {
 				continue
 			}
 			err := send(n.Address)
@@ -219,11 +220,17 @@ func (c *Cluster) tryNodes(ctx context.Context, what string, send func(address s
 func (s QuorumStatus) whyUnusable(what string) error {
 	var reasons []string
 	for _, n := range s.Nodes {
-		if denial := client.DenialOf(n.result.Err); denial != nil {
+		if denial := client.DenialOf(n.Response.Err); denial != nil {
 			return advice.QuorumError(what, denial)
 		}
 		reasons = append(reasons, n.Address+": "+n.Trouble)
 	}
 	return exit.Failed("check that the nodes run and that this machine can reach them, or pass other addresses with --controllers",
 		"%s: no answer from the quorum at %s", what, strings.Join(reasons, "; "))
+}
+
+// UpTo limits a history request to the events that the image includes.
+func UpTo(img *fsm.Image, req *quorumv1.HistoryRequest) *quorumv1.HistoryRequest {
+	req.Until = &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: img.AppliedOffset()}}
+	return req
 }

@@ -23,8 +23,8 @@ const (
 	// catchUpTimeout bounds the wait for an active controller and for lagging brokers. Brokers report their offset in
 	// heartbeats, so it covers several heartbeat intervals.
 	catchUpTimeout = 3 * time.Second
-	// pollInterval is the time between two attempts while brokers or nodes catch up.
-	pollInterval = 50 * time.Millisecond
+	// PollInterval is the time between two attempts while brokers or nodes catch up.
+	PollInterval = 50 * time.Millisecond
 )
 
 // WithCatchUpTimeout limits the wait for an active controller or a lagging broker to a share of a call's timeout.
@@ -45,10 +45,10 @@ func (c *Cluster) ImageAt(ctx context.Context, moment string) (Result[*fsm.Image
 			}
 		}
 		for {
-			if known := c.inspectQuorum(ctx, c.cfg.Timeout/5).reference(); known != nil {
+			if known := c.QuorumStatus(ctx, c.cfg.Timeout/5).Reference(); known != nil {
 				return c.quorum.PublicImage(ctx, known.Address, nil)
 			}
-			if !sleep.For(ctx, nodePoll) {
+			if !sleep.For(ctx, NodePoll) {
 				return nil, ctx.Err()
 			}
 		}
@@ -65,7 +65,7 @@ func (c *Cluster) FullImageAt(ctx context.Context, moment string) (Result[*fsm.I
 
 // readImage calls read with the active controller's next metadata offset, or with -1 if there is no such controller.
 func (c *Cluster) readImage(ctx context.Context, read func(target int64) (*fsm.Image, error)) (r Result[*fsm.Image], _ error) {
-	if err := c.identify(ctx); err != nil {
+	if err := c.Identify(ctx); err != nil {
 		return r, err
 	}
 	statusCtx, cancel := WithCatchUpTimeout(ctx, c.cfg.Timeout)

@@ -73,7 +73,7 @@ func (c *Cluster) addReasons(ctx context.Context, img *fsm.Image, moves []Move) 
 	for _, m := range moves {
 		brokers[slices.Concat(m.Adding, m.Removing)[0]] = true
 	}
-	history, err := c.Events(ctx, upTo(img, &quorumv1.HistoryRequest{BrokerIds: slices.Sorted(maps.Keys(brokers)), Newest: moveEvents}))
+	history, err := c.Events(ctx, UpTo(img, &quorumv1.HistoryRequest{BrokerIds: slices.Sorted(maps.Keys(brokers)), Newest: moveEvents}))
 	reasons := map[string]string{}
 	for _, event := range history.List {
 		if event.GetChangesLeftOut() > 0 { // it may have started any move, so the older reasons may be wrong

@@ -86,7 +86,7 @@ func (a *Admin) replicaOffsets(ctx context.Context, wanted map[int32][]Partition
 		}
 		requests[broker] = req
 	}
-	responses, failed := askEach[*kmsg.ListOffsetsResponse](ctx, a, requests)
+	responses, failed := AskEach[*kmsg.ListOffsetsResponse](ctx, a, requests)
 	offsets := map[replicaID]Offset{}
 	for broker, list := range wanted {
 		for _, id := range list {
@@ -103,9 +103,9 @@ func (a *Admin) replicaOffsets(ctx context.Context, wanted map[int32][]Partition
 	return offsets
 }
 
-// askEach sends the requests to their brokers concurrently, each once. Each broker is in exactly one of the results.
-func askEach[R kmsg.Response](ctx context.Context, a *Admin, requests map[int32]kmsg.Request) (map[int32]R, map[int32]error) {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout/3)
+// AskEach sends the requests to their brokers concurrently, each once. Each broker is in exactly one of the results.
+func AskEach[R kmsg.Response](ctx context.Context, a *Admin, requests map[int32]kmsg.Request) (map[int32]R, map[int32]error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout/3)
 	defer cancel()
 	brokers := slices.Collect(maps.Keys(requests))
 	raw, errs := make([]kmsg.Response, len(brokers)), make([]error, len(brokers))
@@ -126,4 +126,29 @@ func askEach[R kmsg.Response](ctx context.Context, a *Admin, requests map[int32]
 		a.Kafka.ForceMetadataRefresh() // a broker may have a new address
 	}
 	return responses, failed
+}
+
+// ListOnEachBroker sends a request to all live brokers. It warns about those that fail, unless none responds.
+func ListOnEachBroker[Q kmsg.Request, R kmsg.Response](ctx context.Context, a *Admin, request func() Q, code func(R) int16) (map[int32]R, error) {
+	brokers, err := a.MetadataOf(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	requests := map[int32]kmsg.Request{}
+	for _, b := range brokers.Brokers {
+		requests[b.NodeID] = request()
+	}
+	responses, failed := AskEach[R](ctx, a, requests)
+	for broker, resp := range responses {
+		if err := kerr.ErrorForCode(code(resp)); err != nil {
+			failed[broker] = fmt.Errorf("broker %d: %w", broker, err)
+		}
+	}
+	for _, broker := range slices.Sorted(maps.Keys(failed)) {
+		if len(responses) == 0 {
+			return nil, failed[broker]
+		}
+		a.Warnings = append(a.Warnings, fmt.Sprint("the list may be incomplete: ", failed[broker]))
+	}
+	return responses, nil
 }

@@ -33,8 +33,8 @@ func PartitionOf(name string, exists func(topic string) bool) (topic string, par
 	return topic, &n
 }
 
-// topicIn returns the exists function of PartitionOf for an image.
-func topicIn(img *fsm.Image) func(string) bool {
+// TopicIn returns the exists function of PartitionOf for an image.
+func TopicIn(img *fsm.Image) func(string) bool {
 	return func(name string) bool {
 		_, ok := img.TopicByName(name)
 		return ok

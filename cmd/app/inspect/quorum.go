@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/internal/exit"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -51,9 +50,9 @@ type Node struct {
 	Cluster   string  `json:"-"`
 	Directory string  `json:"-"`
 	Voters    []Voter `json:"-"`
-	learners  []Voter
-	lineage   fsm.LineageID `json:"-"`
-	result    NodeResponse  `json:"-"`
+	Learners  []Voter
+	LineageID fsm.LineageID `json:"-"`
+	Response  NodeResponse  `json:"-"`
 }
 
 // QuorumStatus is what the quorum nodes report.
@@ -66,66 +65,6 @@ type QuorumStatus struct {
 	Changes   []MemberChange `json:"changes,omitempty"`
 }
 
-// Quorum is the status of all quorum nodes, with its diagnosis.
-type Quorum struct {
-	Healthy bool `json:"healthy"`
-	QuorumStatus
-	// Problems are in the order in which to repair them. A healthy quorum can have some, such as a wrong clock.
-	Problems []*Finding `json:"-"`
-
-	// local and image are used only for the diagnosis. image is nil unless the caller follows the metadata.
-	local LocalFixes
-	image *fsm.Image
-}
-
-// Quorum queries all quorum nodes. An unreachable cluster is a problem in the result, and not an error.
-func (c *Cluster) Quorum(ctx context.Context) (Quorum, error) {
-	return c.diagnoseQuorum(ctx, c.cfg.Timeout)
-}
-
-// diagnoseQuorum queries the nodes and finds the problems. Each round of requests takes at most timeout.
-func (c *Cluster) diagnoseQuorum(ctx context.Context, timeout time.Duration) (Quorum, error) {
-	if c.quorumErr != nil {
-		return Quorum{}, c.quorumErr
-	}
-	var local LocalFixes
-	if c.cfg.LocalFixes != nil {
-		local = c.cfg.LocalFixes(ctx) // first, because a node that hangs can use up the time
-	}
-	s := Quorum{QuorumStatus: c.inspectQuorum(ctx, timeout), local: local}
-	s.diagnose()
-	return s, nil
-}
-
-// TroubleOf returns a node's own message, unless that repeats or contradicts the problems of the quorum.
-func (s Quorum) TroubleOf(n Node) string {
-	switch {
-	case n.silent() || n.Frozen || n.isJoining():
-	case n.State == preparedState: // the survivor of a recovery may have the only copy of the metadata
-		return "an init, a recovery or a restore is unfinished; keep this disk"
-	case n.Lineage == "":
-		return "empty"
-	case !n.Ready && slices.ContainsFunc(s.Problems, func(p *Finding) bool { return p.Kind == finding.NoMajority }):
-		return "no majority"
-	}
-	return n.Trouble
-}
-
-// Err returns nil if the quorum is healthy, and its problems otherwise.
-func (s Quorum) Err() error {
-	if s.Healthy {
-		return nil
-	}
-	if !slices.ContainsFunc(s.Nodes, Node.reachable) {
-		return exit.Failed(s.Problems[0].Fix, "%s", s.Problems[0].Cause)
-	}
-	cause, step := joined(s.Problems)
-	if known := s.reference(); known != nil && known.Active && len(known.Voters) > 2 && s.margin(known) == 0 {
-		cause += "; the quorum still works, but one more failure will stop it"
-	}
-	return &exit.Error{Code: exit.CodeUnhealthy, Cause: "the quorum is not healthy: " + cause, Fix: step.Fix}
-}
-
 // lineageText formats a lineage, and the zero value as "".
 func lineageText(id fsm.LineageID) string {
 	if id == (fsm.LineageID{}) {
@@ -136,25 +75,25 @@ func lineageText(id fsm.LineageID) string {
 
 // Node states besides Raft's own.
 const (
-	// unreachable means that the node did not respond.
-	unreachable = "unreachable"
-	// dead means that the connection was refused: the machine is up, but the process is not.
-	dead = "dead"
-	// preparedState means that an init or a restore has started on the node, but is not committed.
-	preparedState = "prepared"
+	// NodeUnreachable means that the node did not respond.
+	NodeUnreachable = "unreachable"
+	// NodeDead means that the connection was refused: the machine is up, but the process is not.
+	NodeDead = "dead"
+	// NodePrepared means that an init or a restore has started on the node, but is not committed.
+	NodePrepared = "prepared"
 )
 
-// silent reports whether the node failed to respond.
-func (n Node) silent() bool { return n.State == unreachable || n.State == dead }
+// Silent reports whether the node failed to respond.
+func (n Node) Silent() bool { return n.State == NodeUnreachable || n.State == NodeDead }
 
 // FetchQuorum queries the nodes at the known addresses, and then any other voters that they list.
 func FetchQuorum(ctx context.Context, c *client.Client, known []string) QuorumStatus {
 	return collectQuorumStatus(known, func(list []string) []NodeResponse { return FetchNodeStatuses(ctx, c.QuorumStatus, list) })
 }
 
-// inspectQuorum is like FetchQuorum, but also returns nodes of other clusters, so that a diagnosis can name them.
+// QuorumStatus is like FetchQuorum, but also returns nodes of other clusters, so that a diagnosis can name them.
 // Each round of requests takes at most timeout.
-func (c *Cluster) inspectQuorum(ctx context.Context, timeout time.Duration) QuorumStatus {
+func (c *Cluster) QuorumStatus(ctx context.Context, timeout time.Duration) QuorumStatus {
 	return collectQuorumStatus(c.cfg.Controllers, func(list []string) []NodeResponse {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -230,7 +169,7 @@ func collectQuorumStatus(known []string, fetch func([]string) []NodeResponse) Qu
 func (s *QuorumStatus) identify(ids map[string]int32) {
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
-		if id, ok := ids[n.Address]; ok && n.silent() {
+		if id, ok := ids[n.Address]; ok && n.Silent() {
 			n.ID = id
 		}
 	}
@@ -240,9 +179,9 @@ func (s *QuorumStatus) identify(ids map[string]int32) {
 func (s *QuorumStatus) dropOldAddresses() {
 	here := make(map[int32]bool)
 	for _, n := range s.Nodes {
-		here[n.ID] = here[n.ID] || n.ID >= 0 && n.reachable()
+		here[n.ID] = here[n.ID] || n.ID >= 0 && n.Reachable()
 	}
-	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.silent() && here[n.ID] })
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.Silent() && here[n.ID] })
 }
 
 // NodeResponse is the response or the error from one address.
@@ -251,7 +190,7 @@ type NodeResponse struct {
 	Status  *quorumv1.StatusResponse
 	Err     error
 	// Sent and Received are the times of the request and the response.
-	sent, received time.Time
+	Sent, Received time.Time
 }
 
 // FetchNodeStatuses calls ask for all addresses at once.
@@ -262,7 +201,7 @@ func FetchNodeStatuses(ctx context.Context, ask func(context.Context, string) (*
 		all.Go(func() {
 			sent := time.Now()
 			status, err := ask(ctx, address)
-			results[i] = NodeResponse{Address: address, Status: status, Err: err, sent: sent, received: time.Now()}
+			results[i] = NodeResponse{Address: address, Status: status, Err: err, Sent: sent, Received: time.Now()}
 		})
 	}
 	all.Wait()
@@ -272,9 +211,9 @@ func FetchNodeStatuses(ctx context.Context, ask func(context.Context, string) (*
 // add appends one node.
 func (s *QuorumStatus) add(a NodeResponse) {
 	if a.Status == nil {
-		n := Node{ID: -1, Address: a.Address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.Err), result: a}
+		n := Node{ID: -1, Address: a.Address, State: NodeUnreachable, LeaderID: -1, Trouble: client.Reason(a.Err), Response: a}
 		if client.DialFailureOf(a.Err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED {
-			n.State = dead
+			n.State = NodeDead
 		}
 		s.Nodes = append(s.Nodes, n)
 		return
@@ -287,14 +226,14 @@ func (s *QuorumStatus) add(a NodeResponse) {
 		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive() && !s.isForeign(st), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
 		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(), Build: st.GetBuild(),
 		Cluster: st.GetPlan().GetClusterId(), Directory: DirectoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
-		learners: votersOf(st.GetLearners()), result: a,
+		Learners: votersOf(st.GetLearners()), Response: a,
 	}
 	if n.State == "" {
 		n.State = strings.ToLower(strings.TrimPrefix(st.GetState().String(), "NODE_STATE_"))
 	}
 	if uuid, err := fsm.UUIDFromBytes(st.GetLineage().GetUuid()); err == nil {
-		n.lineage = fsm.LineageID{Number: st.GetLineage().GetNumber(), UUID: uuid}
-		n.Lineage = lineageText(n.lineage)
+		n.LineageID = fsm.LineageID{Number: st.GetLineage().GetNumber(), UUID: uuid}
+		n.Lineage = lineageText(n.LineageID)
 	}
 	if frozen := st.GetFrozen(); frozen != "" {
 		n.Trouble, n.Frozen = frozen, true
@@ -316,12 +255,12 @@ type Voter struct {
 	Address   string
 }
 
-// reachable reports whether the node has returned its status.
-func (n Node) reachable() bool { return !n.silent() }
+// Reachable reports whether the node has returned its status.
+func (n Node) Reachable() bool { return !n.Silent() }
 
-// reference returns the node to take the voter list from, or nil if no initialised node responded. It prefers the
+// Reference returns the node to take the voter list from, or nil if no initialised node responded. It prefers the
 // active controller, then the cluster with the most nodes, then the newest metadata.
-func (s QuorumStatus) reference() *Node {
+func (s QuorumStatus) Reference() *Node {
 	var best *Node
 	clusterSize := func(n *Node) (count int) {
 		for _, other := range s.Nodes {
@@ -337,19 +276,7 @@ func (s QuorumStatus) reference() *Node {
 			continue
 		}
 		if best == nil || n.Active && !best.Active || n.Active == best.Active && cmp.Or(clusterSize(n)-clusterSize(best),
-			cmp.Compare(n.lineage.Number, best.lineage.Number), cmp.Compare(n.MetadataOffset, best.MetadataOffset)) > 0 {
-			best = n
-		}
-	}
-	return best
-}
-
-// nodeOf returns the status of the node with the voter's id, or a placeholder if there is no such node.
-func (s Quorum) nodeOf(v Voter) Node {
-	best := Node{ID: v.ID, Address: v.Address, State: unreachable}
-	for _, n := range s.Nodes {
-		atItsAddress := best.silent() && n.Address == v.Address
-		if n.ID == v.ID && (atItsAddress || n.reachable() && (best.silent() || n.Directory == v.Directory)) {
+			cmp.Compare(n.LineageID.Number, best.LineageID.Number), cmp.Compare(n.MetadataOffset, best.MetadataOffset)) > 0 {
 			best = n
 		}
 	}
@@ -380,4 +307,12 @@ func DirectoryText(raw []byte) string {
 		return ""
 	}
 	return id.String()
+}
+
+// Name returns "node 101", or the address if the id is unknown.
+func (n Node) Name() string {
+	if n.ID < 0 {
+		return "the node at " + n.Address
+	}
+	return fmt.Sprint("node ", n.ID)
 }

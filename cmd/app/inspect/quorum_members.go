@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
-	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -62,20 +60,20 @@ func (s *QuorumStatus) setMembership(m *quorumv1.Membership) {
 // assignRoles sets the role and the lag of each node. It uses one node's configuration, because a new or removed node
 // may not know its own role.
 func (s *QuorumStatus) assignRoles() {
-	known := s.reference()
+	known := s.Reference()
 	if known == nil {
 		return
 	}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
-		is := func(v Voter) bool { return n.Directory == v.Directory || n.silent() && n.Address == v.Address }
+		is := func(v Voter) bool { return n.Directory == v.Directory || n.Silent() && n.Address == v.Address }
 		switch {
 		case slices.ContainsFunc(known.Voters, is):
 			n.Role = "voter"
-		case slices.ContainsFunc(known.learners, is):
+		case slices.ContainsFunc(known.Learners, is):
 			n.Role = "learner"
 		}
-		for _, m := range known.result.Status.GetMembership().GetMembers() {
+		for _, m := range known.Response.Status.GetMembership().GetMembers() {
 			if is(Voter{Directory: DirectoryText(m.GetDirectoryId()), Address: m.GetAddress()}) {
 				n.Behind, n.LastHeardMs = m.BehindEntries, m.LastHeardMs
 			}
@@ -88,56 +86,12 @@ func (s *QuorumStatus) assignRoles() {
 	}
 }
 
-// isLeaving reports whether a voter is being removed or replaced.
-func (s Quorum) isLeaving(v Voter) bool {
-	return slices.ContainsFunc(s.Changes, func(c MemberChange) bool { return c.Leaving && c.Directory == v.Directory })
-}
-
-// isJoining reports whether a node is on its way to become a voter.
-func (n Node) isJoining() bool { return n.Role != "" && n.Role != "voter" }
-
-// changeProblems describes the changes in progress.
-func (s Quorum) changeProblems() (list []*Finding) {
-	for _, c := range s.Changes {
-		cause := fmt.Sprintf("node %d at %s is joining: %s", c.ID, c.Address, c.Waiting)
-		if c.Leaving {
-			cause = fmt.Sprintf("directory %s of node %d is leaving: %s", c.Directory, c.ID, c.Waiting)
-		}
-		list = append(list, finding.New(finding.NotReady, advice.Step{Fix: s.changeFix(c.ID)}, "%s", cause))
-	}
-	return list
-}
-
-// changeFix returns the next step for the change of a node id. A change never ends while its learner is missing.
-func (s Quorum) changeFix(id int32) string {
-	responds := func(c MemberChange) bool {
-		return slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Directory == c.Directory })
-	}
-	missing, repeat, cancel := "", "skiff quorum add", fmt.Sprintf("; to cancel the change, run `skiff quorum remove %d`", id)
-	for _, c := range s.Changes {
-		switch {
-		case c.ID != id:
-		case c.Leaving && c.Role == "voter":
-			repeat, cancel = "skiff quorum replace", ""
-			if responds(c) {
-				cancel = fmt.Sprintf("; to keep the old node, run `skiff quorum replace %d@%s`", id, c.Address)
-			}
-		case !c.Leaving && c.Role == "learner" && !responds(c):
-			missing = c.Address
-		}
-	}
-	if missing == "" {
-		return "the change continues by itself; if it makes no progress, correct what it is waiting for"
-	}
-	return fmt.Sprintf("start node %d at %s; if its directory is empty again, run `%s %d@%s`%s", id, missing, repeat, id, missing, cancel)
-}
-
 // String returns a line such as "3 of 3 voters are healthy; 1 may fail".
 func (v VoterSet) String() string {
 	return fmt.Sprintf("%d of %d voters are healthy; %d may fail", len(v.Healthy), len(v.Voters), max(v.Margin, 0))
 }
 
-// ids formats node ids as 101,102.
-func ids(list []int32) string {
+// IDs formats node ids as 101,102.
+func IDs(list []int32) string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(list), "[]"), " ", ",")
 }

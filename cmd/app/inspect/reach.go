@@ -43,7 +43,7 @@ func (c *Cluster) FindQuorum(ctx context.Context) (controllers []string, cluster
 	case err != nil:
 		return nil, "", err
 	case id == "":
-		return nil, "", quorum.inspectQuorum(ctx, cfg.Timeout/10).whyUnusable(what)
+		return nil, "", quorum.QuorumStatus(ctx, cfg.Timeout/10).whyUnusable(what)
 	case id != clusterID:
 		return nil, "", exit.Refused("pass --controllers", "the quorum at %s belongs to cluster %s, and the brokers to cluster %s", strings.Join(cfg.Controllers, ", "), id, clusterID)
 	}
@@ -60,7 +60,7 @@ type namedQuorum struct {
 // askForQuorum returns the first good answer of a bootstrap server. It uses no advertised address, because doctor must
 // also work when one of those is wrong or hangs.
 func (cfg Config) askForQuorum(ctx context.Context) (named namedQuorum) {
-	cl, err := cfg.DialBrokers(cfg.Brokers, kgo.RequestTimeoutOverhead(3*hungAfter)) // a broker waits for silent quorum nodes
+	cl, err := cfg.DialBrokers(cfg.Brokers, kgo.RequestTimeoutOverhead(3*HungAfter)) // a broker waits for silent quorum nodes
 	if err != nil {
 		return namedQuorum{err: err}
 	}

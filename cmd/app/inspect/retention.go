@@ -86,13 +86,13 @@ func (f *forecast) readStatics(ctx context.Context, a *Admin) {
 			requests[b.ID] = &kmsg.DescribeConfigsRequest{IncludeSynonyms: true, Resources: []kmsg.DescribeConfigsRequestResource{resource}}
 		}
 	}
-	responses, silent := askEach[*kmsg.DescribeConfigsResponse](ctx, a, requests)
+	responses, silent := AskEach[*kmsg.DescribeConfigsResponse](ctx, a, requests)
 	a.warnSilent(silent)
 	for broker, resp := range responses {
 		f.statics[broker] = topicconfig.Static{}
 		for _, r := range resp.Resources {
 			if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-				a.warnings = append(a.warnings, fmt.Sprintf("cannot read the configs of broker %d; assuming the default retention: %v", broker, err))
+				a.Warnings = append(a.Warnings, fmt.Sprintf("cannot read the configs of broker %d; assuming the default retention: %v", broker, err))
 			}
 			for _, c := range r.Configs {
 				for _, s := range c.ConfigSynonyms {
@@ -163,7 +163,7 @@ func (f *forecast) count(ctx context.Context, a *Admin) {
 			maps.Copy(kept, a.replicaOffsets(ctx, wanted, max(time.Now().Add(-age).UnixMilli(), 0), debugReplica))
 		}
 	}
-	dirs, silent := askEach[*kmsg.DescribeLogDirsResponse](ctx, a, logDirsRequests(held))
+	dirs, silent := AskEach[*kmsg.DescribeLogDirsResponse](ctx, a, logDirsRequests(held))
 	a.warnSilent(silent)
 	logs := map[int32]map[PartitionID]ReplicaLog{}
 	for broker, resp := range dirs {

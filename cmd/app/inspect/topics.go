@@ -217,7 +217,7 @@ func (a *Admin) addAdding(ctx context.Context, topics []Topic) {
 	if !slices.ContainsFunc(topics, func(t Topic) bool { return t.Listed().UnderReplicated > 0 }) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeout/3)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout/3)
 	defer cancel()
 	adding, err := a.addingReplicas(ctx)
 	if err != nil {

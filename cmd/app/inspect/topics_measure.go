@@ -91,7 +91,7 @@ func (a *Admin) measure(ctx context.Context, topics []Topic) {
 	var all sync.WaitGroup
 	all.Go(func() { start = a.OffsetsAt(ctx, leaders, OffsetStart) })
 	all.Go(func() { end = a.OffsetsAt(ctx, leaders, OffsetEnd) })
-	all.Go(func() { dirs, silent = askEach[*kmsg.DescribeLogDirsResponse](ctx, a, logDirsRequests(held)) })
+	all.Go(func() { dirs, silent = AskEach[*kmsg.DescribeLogDirsResponse](ctx, a, logDirsRequests(held)) })
 	all.Wait()
 	a.setSizes(topics, dirs, silent)
 	maps.DeleteFunc(held, func(broker int32, _ []PartitionID) bool { return silent[broker] != nil })
@@ -122,7 +122,7 @@ func (a *Admin) known(o Offset) *int64 {
 }
 
 func (a *Admin) addSizes(ctx context.Context, topics []Topic) {
-	dirs, silent := askEach[*kmsg.DescribeLogDirsResponse](ctx, a, logDirsRequests(onlineReplicas(topics)))
+	dirs, silent := AskEach[*kmsg.DescribeLogDirsResponse](ctx, a, logDirsRequests(onlineReplicas(topics)))
 	a.setSizes(topics, dirs, silent)
 }
 
@@ -186,7 +186,7 @@ func (a *Admin) warnSilent(silent map[int32]error) {
 	case len(brokers) == 1:
 		a.leaveOut("values", silent[brokers[0]])
 	case len(brokers) > 1:
-		a.leaveOut("values", fmt.Errorf("%w; the requests to brokers %s failed too", silent[brokers[0]], ids(brokers[1:])))
+		a.leaveOut("values", fmt.Errorf("%w; the requests to brokers %s failed too", silent[brokers[0]], IDs(brokers[1:])))
 	}
 }
 
@@ -201,7 +201,7 @@ func (a *Admin) leaveOut(what string, err error) {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		warning = what + " are not shown, because they need Describe on the topic"
 	}
-	if !slices.Contains(a.warnings, warning) {
-		a.warnings = append(a.warnings, warning)
+	if !slices.Contains(a.Warnings, warning) {
+		a.Warnings = append(a.Warnings, warning)
 	}
 }

@@ -1,10 +1,8 @@
 package inspect
 
 import (
-	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/fsm"
 )
 
 // appendRecords writes records of 1000 bytes that only the leader acknowledges.
@@ -114,38 +111,6 @@ func TestBrokersHaveDisksEvenIfOnlyTheQuorumCanBeReached(t *testing.T) {
 		}
 		if near, far := r.Value[0].SizeBytes, r.Value[1].SizeBytes; near == nil || *near/1000 != 3 || far != nil {
 			t.Errorf("got the sizes %v and %v", near, far)
-		}
-	})
-}
-
-func TestTrafficMonitorMeasuresASteadyProducer(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := brokerdtest.New(t, 1, 1, nil)
-		c.CreateTopic("orders", 2, 1, nil)
-		cluster, cl := New(configOf(c.Quorum)), leaderAckClient(c)
-		defer cluster.Close()
-		ctx, cancel := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		defer running.Wait()
-		defer cancel()
-		m, img := cluster.NewTrafficMonitor(), c.Image()
-		running.Go(func() { m.Run(ctx, func(context.Context) *fsm.Image { return img }) })
-		for range 45 {
-			appendRecords(t, cl, "orders", 2)
-			time.Sleep(time.Second)
-		}
-		orders, _ := img.TopicByName("orders")
-		topic, _ := m.Topic(orders.ID()).RecordsIn.Last()
-		records, _ := m.Broker(1).RecordsIn.Last()
-		bytes, _ := m.Broker(1).BytesIn.Last()
-		if topic < 1.7 || topic > 2.3 || records < 1.7 || records > 2.3 || bytes < 1000*records || bytes > 1100*records {
-			t.Errorf("got %v records a second for the topic, and %v with %v bytes for the broker; want 2 with 2140", topic, records, bytes)
-		}
-		c.Crash(c.Broker(1))
-		time.Sleep(20 * time.Second)
-		if got := m.Topic(orders.ID()); len(got.RecordsIn) > 4 || !strings.Contains(got.Trouble, "broker 1 did not respond") {
-			t.Errorf("without the broker: got %+v", got)
 		}
 	})
 }

@@ -77,7 +77,7 @@ func (c *Cluster) ServersFor(ctx context.Context, credentials config.Client) (se
 	}
 	var fenced []string // they may have returned since
 	for _, b := range brokers {
-		if i := (Config{Credentials: credentials}).ownListener(b); i >= 0 && b.Fenced {
+		if i := (Config{Credentials: credentials}).OwnListener(b); i >= 0 && b.Fenced {
 			fenced = append(fenced, b.Listeners[i].Address())
 		} else if i >= 0 {
 			servers = append(servers, b.Listeners[i].Address())

@@ -16,8 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/test/harness"
@@ -26,7 +27,7 @@ import (
 // views is what doctor, explain and the console say about one broker at about the same time.
 type views struct {
 	broker         int32
-	doctor         inspect.Report
+	doctor         doctor.Report
 	explained      []explain.Explanation
 	overview, page struct{ Verdict verdict }
 }
@@ -48,7 +49,7 @@ func says(text, want string) bool {
 // check returns an error unless the overview shows doctor's first problem, and explain and the broker's page begin with
 // the first that concerns the broker. It compares what a reader sees.
 func (v *views) check() error {
-	i := slices.IndexFunc(v.doctor.Problems, func(p *inspect.Finding) bool { return p.Everything || slices.Contains(p.Brokers, v.broker) })
+	i := slices.IndexFunc(v.doctor.Problems, func(p *finding.Finding) bool { return p.Everything || slices.Contains(p.Brokers, v.broker) })
 	if i < 0 || len(v.explained) != 1 || len(v.explained[0].Because) == 0 || len(v.explained[0].Needs) == 0 {
 		return fmt.Errorf("doctor or explain has no cause or next step for broker %d: %v, %v", v.broker, v.doctor.Problems, v.explained)
 	}
@@ -60,7 +61,7 @@ func (v *views) check() error {
 }
 
 // check compares a page with a finding. If doctor has no command, a page may only offer to explain.
-func (v verdict) check(want *inspect.Finding) error {
+func (v verdict) check(want *finding.Finding) error {
 	sameCommand := slices.Equal(v.Command, want.Command) || want.Command == nil && strings.HasPrefix(v.Command.String(), "skiff explain ")
 	if text := v.Headline + " " + v.Detail; !says(text, want.Cause) || !says(text, want.Fix) || !sameCommand {
 		return fmt.Errorf("doctor says %q, and the console %+v", want, v)

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
@@ -36,7 +35,7 @@ func TestTheCheckOfTheViewsFindsEachDifference(t *testing.T) {
 	} {
 		p := finding.New(finding.NodeDown, advice.Next("run `skiff node restart b2`"), "broker 2 is silent for 5s").Of(2)
 		v := &views{broker: 2, explained: []explain.Explanation{{Because: []string{"broker 2 is silent for 1m2s"}, Needs: []string{p.Fix}}}}
-		v.doctor.Problems, v.page.Verdict = []*inspect.Finding{p}, verdict{"Broker 2 is silent for 6.5s.", p.Fix, p.Command}
+		v.doctor.Problems, v.page.Verdict = []*finding.Finding{p}, verdict{"Broker 2 is silent for 6.5s.", p.Fix, p.Command}
 		v.overview = v.page
 		if change(v); (v.check() == nil) != (name == "") {
 			t.Errorf("%q: the check returns %v", name, v.check())

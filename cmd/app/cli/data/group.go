@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
 )
 
@@ -22,7 +23,7 @@ func GroupCommand() *cobra.Command {
 
 // checkEmpty returns an error unless the group exists and has no members.
 func checkEmpty(ctx context.Context, admin *inspect.Admin, name string) error {
-	g, err := admin.DescribeGroup(ctx, name)
+	g, err := groups.Describe(ctx, admin, name)
 	switch {
 	case err != nil || g.Err != nil:
 		return cmp.Or(err, g.Err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
@@ -43,7 +44,7 @@ The command needs Describe on the group and its topics. LAG TIME also needs Read
 			ctx, cancel := s.WithTimeout(cmd)
 			defer cancel()
 			all, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) {
-				return c.GroupMonitor(nil).Describe(ctx, names)
+				return groups.NewMonitor(c, nil).Describe(ctx, names)
 			})
 			if err != nil {
 				return err

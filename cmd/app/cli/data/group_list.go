@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
@@ -17,7 +18,9 @@ func groupList(s *session.Session) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := s.WithTimeout(cmd)
 			defer cancel()
-			groups, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) { return c.GroupMonitor(nil).List(ctx) })
+			groups, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]lag.Group], error) {
+				return groups.NewMonitor(c, nil).List(ctx)
+			})
 			if err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -37,7 +38,7 @@ func watchGroups(s *session.Session, cmd *cobra.Command, names []string, v group
 		return err
 	}
 	defer c.Close()
-	monitor, screen := c.GroupMonitor(nil), output.NewScreen(cmd.OutOrStdout())
+	monitor, screen := groups.NewMonitor(c, nil), output.NewScreen(cmd.OutOrStdout())
 	for first := true; first || sleep.For(ctx, v.interval); first = false {
 		limited, cancel := context.WithTimeout(ctx, s.Timeout)
 		r, err := monitor.Describe(limited, names)

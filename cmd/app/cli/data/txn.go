@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/txn"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
@@ -28,8 +29,8 @@ func txnList(s *session.Session) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := s.WithTimeout(cmd)
 			defer cancel()
-			list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.ListedTransaction], error) {
-				return c.Transactions(ctx, states)
+			list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]txn.ListedTransaction], error) {
+				return txn.List(ctx, c, states)
 			})
 			if err != nil {
 				return err
@@ -53,14 +54,14 @@ func txnDescribe(s *session.Session) *cobra.Command {
 		RunE: func(cmd *cobra.Command, ids []string) error {
 			ctx, cancel := s.WithTimeout(cmd)
 			defer cancel()
-			all, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.Transaction], error) {
-				return c.DescribeTransactions(ctx, nil, ids)
+			all, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]txn.Transaction], error) {
+				return txn.Describe(ctx, c, nil, ids)
 			})
 			if err != nil {
 				return err
 			}
 			var failed session.Failures
-			list := []inspect.Transaction{}
+			list := []txn.Transaction{}
 			table := output.Rows{
 				Head: []string{"transactional id", "state", "producer id", "epoch", "timeout", "started", "coordinator", "partitions"},
 				Wide: []string{"producer id", "epoch", "coordinator"},
@@ -97,8 +98,8 @@ transactional ids.`,
 		RunE: func(cmd *cobra.Command, topics []string) error {
 			ctx, cancel := s.WithTimeout(cmd)
 			defer cancel()
-			list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]inspect.OpenTransaction], error) {
-				return c.HangingTransactions(ctx, topics)
+			list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]txn.OpenTransaction], error) {
+				return txn.Hanging(ctx, c, topics)
 			})
 			if err != nil {
 				return err
@@ -109,7 +110,7 @@ transactional ids.`,
 }
 
 // openTransactionTable names the first column after what happens to the transactions.
-func openTransactionTable(first string, list ...inspect.OpenTransaction) output.Rows {
+func openTransactionTable(first string, list ...txn.OpenTransaction) output.Rows {
 	table := output.Rows{
 		Head: []string{first, "start offset", "producer id", "epoch", "last write", "transactional id", "coordinator has"},
 		Wide: []string{"epoch", "last write"}, Spill: []string{"transactional id"},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/txn"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -17,7 +18,7 @@ func txnResolve(s *session.Session, commit bool) *cobra.Command {
 	if commit {
 		verb, title, done, effect = "commit", "Commit", "committed", "Consumers with read_committed then read its records."
 	}
-	how, yes := inspect.Resolution{Commit: commit}, false
+	how, yes := txn.Resolution{Commit: commit}, false
 	cmd := &cobra.Command{
 		Use: verb + " TOPIC-PARTITION --start-offset OFFSET", Short: title + " a hanging transaction in one partition", Args: session.OneArg,
 		Long: title + " a hanging transaction in one partition. " + effect + ` This cannot be undone.
@@ -46,11 +47,11 @@ on the cluster.`,
 	return session.DryRunFlag(cmd, &how.DryRun)
 }
 
-func resolveTransaction(s *session.Session, cmd *cobra.Command, how inspect.Resolution, done string) error {
+func resolveTransaction(s *session.Session, cmd *cobra.Command, how txn.Resolution, done string) error {
 	ctx, cancel := s.WithTimeout(cmd)
 	defer cancel()
-	t, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[inspect.OpenTransaction], error) {
-		return c.ResolveTransaction(ctx, how)
+	t, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[txn.OpenTransaction], error) {
+		return txn.Resolve(ctx, c, how)
 	})
 	if err != nil {
 		return err

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
+	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -41,17 +42,17 @@ Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 	return cmd
 }
 
-func examine(ctx context.Context, s *session.Session) (*inspect.Report, error) {
+func examine(ctx context.Context, s *session.Session) (*doctor.Report, error) {
 	c, err := s.OpenWithQuorum(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	return c.Doctor(ctx)
+	return doctor.Examine(ctx, c)
 }
 
-func doctorTable(r *inspect.Report) (table output.Rows) {
-	if r.Healthy && slices.ContainsFunc(r.Notes, (*inspect.Finding).NeedsAttention) {
+func doctorTable(r *doctor.Report) (table output.Rows) {
+	if r.Healthy && slices.ContainsFunc(r.Notes, (*finding.Finding).NeedsAttention) {
 		table.Add("result", "clients or tasks may fail; read the notes")
 	} else if r.Healthy {
 		table.Add("result", "no problem found")

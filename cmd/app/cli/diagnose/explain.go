@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -39,7 +40,7 @@ Exits with 10 if the topic, partition, broker or group is unhealthy.`,
 	}
 	s := session.New(cmd)
 	s.AsOfFlag(cmd)
-	var q inspect.Question
+	var q doctor.Question
 	cmd.Flags().Int32Var(&q.NewPartitions, "partitions", -1, "if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
 	cmd.Flags().Int16Var(&q.NewReplicas, "replication-factor", -1, "if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -53,7 +54,9 @@ Exits with 10 if the topic, partition, broker or group is unhealthy.`,
 		q.Broker, q.Topic, q.Partition, q.Moment = subject.BrokerId, subject.GetTopic(), subject.PartitionId, s.AsOf
 		ctx, cancel := s.WithTimeout(cmd)
 		defer cancel()
-		list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]explain.Explanation], error) { return c.Explain(ctx, q) })
+		list, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[[]explain.Explanation], error) {
+			return doctor.Explain(ctx, c, q)
+		})
 		if err != nil {
 			return err
 		}

@@ -9,7 +9,9 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -34,7 +36,7 @@ func explainGroup(s *session.Session, cmd *cobra.Command, name string) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	g, err := session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[lag.Group], error) {
-		return c.GroupMonitor(nil).Explain(ctx, name, func() { fmt.Fprintf(s.Stderr, "watching the group's commits for up to %s\n", limit) })
+		return groups.NewMonitor(c, nil).Explain(ctx, name, func() { fmt.Fprintf(s.Stderr, "watching the group's commits for up to %s\n", limit) })
 	})
 	e := g.Explanation()
 	if err != nil { // a refusal can be the reason why the group does not exist
@@ -44,7 +46,7 @@ func explainGroup(s *session.Session, cmd *cobra.Command, name string) error {
 	defer cancel()
 	if c, unusable := s.OpenWithQuorum(ctx); unusable == nil && s.CheckRunning() == nil {
 		defer c.Close()
-		c.ExplainGroup(ctx, g, &e)
+		doctor.ExplainGroup(ctx, c, g, &e)
 	}
 	if err != nil && len(e.Findings) == 0 {
 		return err

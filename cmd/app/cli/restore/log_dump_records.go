@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/brokerd/vfs"
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
@@ -49,7 +49,7 @@ func (d *dump) tail(path string, notes io.Writer) error {
 		what = "may have been acknowledged"
 	}
 	fmt.Fprintf(output.Escape(notes), "%s of %s-%d %s (leader epoch %d, %s)\n",
-		inspect.OffsetRange(t.First, t.Last), t.Topic, t.ID.Partition, what, t.LeaderEpoch, t.Since.UTC().Format(time.RFC3339))
+		doctor.OffsetRange(t.First, t.Last), t.Topic, t.ID.Partition, what, t.LeaderEpoch, t.Since.UTC().Format(time.RFC3339))
 	d.from = max(d.from, t.First) // the first batch can begin with deleted records
 	_, err = stray.ReadTail(vfs.OSFS{}, path, d.recordBatch)
 	return d.readError(err)

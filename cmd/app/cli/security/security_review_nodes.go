@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/principal"
@@ -20,7 +21,7 @@ import (
 // ControllerNames returns the node names in the active controller's certificate. It returns none if it cannot get them.
 func ControllerNames(ctx context.Context, c *client.Client) []principal.Node {
 	status, _ := c.ActiveStatus(ctx)
-	return inspect.NodeNames(status)
+	return doctor.NodeNames(status)
 }
 
 // ClusterOf returns the cluster in the names of one certificate, or "".

@@ -10,7 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/security"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/principal"
@@ -74,7 +74,7 @@ func AdviseDenials(ctx context.Context, s *session.Session, w io.Writer, former 
 	if c, err := s.DialQuorum([]string{voters[0].Address}); err == nil {
 		defer c.Close()
 		status, _ := c.QuorumStatus(ctx, voters[0].Address) // without it, the command names a file
-		cluster = security.ClusterOf(inspect.NodeNames(status))
+		cluster = security.ClusterOf(doctor.NodeNames(status))
 	}
 	for _, id := range former {
 		printDenyCommand(w, id, access.DenyCommand(cluster, id, slices.ContainsFunc(voters, func(v bootstrap.Voter) bool { return v.NodeID == id })))

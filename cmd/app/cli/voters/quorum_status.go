@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
-	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
 
@@ -24,7 +24,7 @@ func StatusCommand(s *session.Session) *cobra.Command {
 				return err
 			}
 			defer c.Close()
-			status, err := c.Quorum(ctx)
+			status, err := doctor.ExamineQuorum(ctx, c)
 			if err != nil {
 				return err
 			}
@@ -42,7 +42,7 @@ func StatusCommand(s *session.Session) *cobra.Command {
 	}
 }
 
-func quorumTable(s inspect.Quorum) output.Rows {
+func quorumTable(s doctor.Quorum) output.Rows {
 	table := output.Rows{
 		Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble"},
 		Wide: []string{"term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "build"}, Below: []string{"trouble"},

@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 )
 
 func TestStatusShowsAnUnknownIDAsAQuestionMark(t *testing.T) {
-	table := quorumTable(inspect.Quorum{QuorumStatus: inspect.QuorumStatus{
+	table := quorumTable(doctor.Quorum{QuorumStatus: inspect.QuorumStatus{
 		ActiveID: -1, Nodes: []inspect.Node{{ID: -1, Address: "d:9093", State: "unreachable", LeaderID: -1}},
 	}})
 	if row := table.Lines[0]; row[0] != "?" || slices.Contains(row, "-1") {

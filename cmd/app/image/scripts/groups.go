@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
 	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 )
@@ -50,7 +51,7 @@ func (c *call) groups(ctx context.Context) error {
 }
 
 func (c *call) describeGroup(ctx context.Context, admin *inspect.Admin, name string) error {
-	g, err := admin.DescribeGroup(ctx, name)
+	g, err := groups.Describe(ctx, admin, name)
 	if err := cmp.Or(err, advice.ItemError(name, g.Err)); err != nil {
 		return err
 	}

@@ -8,6 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
+	"github.com/skiffmq/skiff/cmd/app/inspect/txn"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -25,12 +28,12 @@ type members struct {
 func (c *collector) readCluster(ctx context.Context) (found members) {
 	var servedID string
 	parts := append(c.brokerParts(&found, &servedID),
-		jsonPart(c, "doctor.json", func(ctx context.Context) (r inspect.Result[*inspect.Report], err error) {
-			r.Value, err = c.cluster.Doctor(ctx)
+		jsonPart(c, "doctor.json", func(ctx context.Context) (r inspect.Result[*doctor.Report], err error) {
+			r.Value, err = doctor.Examine(ctx, c.cluster)
 			return r, err
 		}),
-		jsonPart(c, "quorum.json", func(ctx context.Context) (r inspect.Result[inspect.Quorum], err error) {
-			r.Value, err = c.cluster.Quorum(ctx)
+		jsonPart(c, "quorum.json", func(ctx context.Context) (r inspect.Result[doctor.Quorum], err error) {
+			r.Value, err = doctor.ExamineQuorum(ctx, c.cluster)
 			found.quorum, found.clusterID = r.Value.Nodes, r.Value.ClusterID
 			return r, err
 		}),
@@ -59,9 +62,9 @@ func (c *collector) brokerParts(found *members, clusterID *string) []func(contex
 			return r, err
 		}),
 		jsonPart(c, "topics.json", func(ctx context.Context) (inspect.Result[[]inspect.Topic], error) { return c.topics(ctx, clusterID) }),
-		jsonPart(c, "groups.json", c.cluster.GroupMonitor(nil).List),
-		jsonPart(c, "transactions.json", func(ctx context.Context) (inspect.Result[[]inspect.ListedTransaction], error) {
-			return c.cluster.Transactions(ctx, nil)
+		jsonPart(c, "groups.json", groups.NewMonitor(c.cluster, nil).List),
+		jsonPart(c, "transactions.json", func(ctx context.Context) (inspect.Result[[]txn.ListedTransaction], error) {
+			return txn.List(ctx, c.cluster, nil)
 		}),
 	}
 }
