@@ -96,7 +96,7 @@ var layers = []string{
 	"cmd/app/inspect/sample",
 	"cmd/app/inspect/finding",
 	"cmd/app/inspect/explain",
-	"cmd/app/inspect/lag",
+	"cmd/app/inspect/groups/lag",
 	"cmd/app/inspect/past",
 	"cmd/app/inspect",
 	"cmd/app/inspect/groups",

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
-	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups/lag"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/fsm"

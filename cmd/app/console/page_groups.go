@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups/lag"
 )
 
 type groupList struct {

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
-	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups/lag"
 )
 
 // GroupCommand manages consumer groups over the Kafka protocol.

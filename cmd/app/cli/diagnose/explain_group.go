@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
 	"github.com/skiffmq/skiff/cmd/app/inspect/explain"
 	"github.com/skiffmq/skiff/cmd/app/inspect/groups"
-	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups/lag"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 

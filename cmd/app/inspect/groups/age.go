@@ -16,7 +16,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
-	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups/lag"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
-	"github.com/skiffmq/skiff/cmd/app/inspect/lag"
+	"github.com/skiffmq/skiff/cmd/app/inspect/groups/lag"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
