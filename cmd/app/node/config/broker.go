@@ -123,21 +123,21 @@ func LoadBroker(in Input) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v.broker()
+	return readBroker(v)
 }
 
-func (v *Values) broker() (*Broker, error) {
+func readBroker(v *Values) (*Broker, error) {
 	node, err := v.node()
 	if err != nil {
 		return nil, err
 	}
-	node.Warnings = append(node.Warnings, v.unservedProtocols()...)
+	node.Warnings = append(node.Warnings, unservedProtocols(v)...)
 	b := &Broker{
 		Node:                      node,
 		Rack:                      v.text("broker.rack"),
 		HasRack:                   v.text("broker.rack") != "",
 		AutoCreateTopics:          v.flag("auto.create.topics.enable"),
-		HeartbeatInterval:         v.heartbeat(),
+		HeartbeatInterval:         readHeartbeat(v),
 		RegistrationTimeout:       v.millis("initial.broker.registration.timeout.ms"),
 		ControlledShutdown:        v.flag("controlled.shutdown.enable"),
 		ControlledShutdownTimeout: max(v.millis("controlled.shutdown.timeout.ms"), time.Nanosecond), // 0 would select the default
@@ -150,7 +150,7 @@ func (v *Values) broker() (*Broker, error) {
 		StrayRetention:            v.millis("log.stray.retention.ms"),
 		StrayFreeBytesMin:         v.int64("log.stray.free.bytes.min"),
 		DirectoryFailureTimeout:   v.millis("log.dir.failure.timeout.ms"),
-		Transactions:              v.transactions(),
+		Transactions:              readTransactions(v),
 		ProducerExpiration:        v.millis("producer.id.expiration.ms"),
 		MetricsTopicsMax:          v.int32("admin.metrics.topics.max"),
 		MetricsPartitionsMax:      v.int32("admin.metrics.partitions.max"),
@@ -158,7 +158,7 @@ func (v *Values) broker() (*Broker, error) {
 		RequestBytesMax:           v.int32("socket.request.max.bytes"),
 		SendBufferBytes:           v.int32("socket.send.buffer.bytes"),
 		ConnectionIdleMax:         v.millis("connections.max.idle.ms"),
-		Groups:                    v.groups(),
+		Groups:                    readGroups(v),
 	}
 	if len(b.BootstrapServers) == 0 {
 		return nil, exit.Usage("set it to host:port of the quorum nodes (or --controllers)", "configuration: controller.quorum.bootstrap.servers is missing")
@@ -169,7 +169,7 @@ func (v *Values) broker() (*Broker, error) {
 	if err := b.readListeners(v); err != nil {
 		return nil, err
 	}
-	if b.Limits, err = v.limits(b.Listeners); err != nil {
+	if b.Limits, err = readLimits(v, b.Listeners); err != nil {
 		return nil, err
 	}
 	if err := b.readSelector(v); err != nil {
@@ -210,7 +210,7 @@ func (b *Broker) checkTimeouts(v *Values) error {
 	return nil
 }
 
-func (v *Values) groups() Groups {
+func readGroups(v *Values) Groups {
 	g := Groups{
 		InitialRebalanceDelay: v.millis("group.initial.rebalance.delay.ms"),
 		SessionMin:            v.millis("group.min.session.timeout.ms"),
@@ -222,7 +222,7 @@ func (v *Values) groups() Groups {
 		RetentionCheck:        v.millis("offsets.retention.check.interval.ms"),
 		TopicPartitions:       v.int32("offsets.topic.num.partitions"),
 		TopicSegmentBytes:     v.int32("offsets.topic.segment.bytes"),
-		Consumer:              v.groupProtocol(),
+		Consumer:              readGroupProtocol(v),
 	}
 	if v.given("offsets.topic.replication.factor") {
 		g.TopicReplicas = v.int32("offsets.topic.replication.factor")
@@ -230,7 +230,7 @@ func (v *Values) groups() Groups {
 	return g
 }
 
-func (v *Values) transactions() Transactions {
+func readTransactions(v *Values) Transactions {
 	t := Transactions{
 		TimeoutMax:        v.millis("transaction.max.timeout.ms"),
 		IDExpiration:      v.millis("transactional.id.expiration.ms"),
@@ -244,8 +244,8 @@ func (v *Values) transactions() Transactions {
 	return t
 }
 
-// heartbeat returns the configured heartbeat interval, or 0.
-func (v *Values) heartbeat() time.Duration {
+// readHeartbeat returns the configured heartbeat interval, or 0.
+func readHeartbeat(v *Values) time.Duration {
 	if v.given("broker.heartbeat.interval.ms") {
 		return v.millis("broker.heartbeat.interval.ms")
 	}
@@ -259,18 +259,18 @@ func (b *Broker) readDirectories(v *Values) (err error) {
 	if len(b.LogDirs) == 0 {
 		return exit.Usage("set log.dirs (or --data-dir)", "configuration: log.dirs is missing")
 	}
-	if err := v.checkDistinct(b.LogDirs); err != nil {
+	if err := checkDistinct(v, b.LogDirs); err != nil {
 		return err
 	}
-	if b.CordonedDirs, err = v.cordoned(b.LogDirs); err != nil {
+	if b.CordonedDirs, err = readCordoned(v, b.LogDirs); err != nil {
 		return err
 	}
-	b.MetadataDir, err = v.metadataDirectory()
+	b.MetadataDir, err = readMetadataDirectory(v)
 	return err
 }
 
 // checkDistinct rejects two paths to the same directory, for example through a symbolic link.
-func (v *Values) checkDistinct(dirs []string) error {
+func checkDistinct(v *Values, dirs []string) error {
 	found := make([]os.FileInfo, len(dirs))
 	for i, dir := range dirs {
 		info, err := os.Stat(dir)
@@ -287,8 +287,8 @@ func (v *Values) checkDistinct(dirs []string) error {
 	return nil
 }
 
-// cordoned parses cordoned.log.dirs, which is either a subset of log.dirs or "*".
-func (v *Values) cordoned(dirs []string) ([]string, error) {
+// readCordoned parses cordoned.log.dirs, which is either a subset of log.dirs or "*".
+func readCordoned(v *Values, dirs []string) ([]string, error) {
 	named := v.list("cordoned.log.dirs")
 	if len(named) == 1 && named[0] == "*" {
 		return dirs, nil

@@ -54,7 +54,7 @@ func (c *Container) Nodes() []Node {
 // containerLoader merges the sources of a container into one setting per key.
 type containerLoader struct {
 	root     string
-	environ  []string
+	environ  environment
 	mounts   []string // mount points
 	roles    Role
 	settings map[string]Setting
@@ -66,7 +66,7 @@ type containerLoader struct {
 // except in tests. The error is an [*exit.Error].
 func LoadContainer(root string, environ []string) (*Container, error) {
 	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
-	err := l.run(
+	err := untilError(
 		l.readMounts, l.readMountedFile, l.readVariables, l.resolvePlaceholders, l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
 		l.resolveDirectories, l.applyFormat, l.resolveAddresses, l.resolveInitScripts, l.resolveCertificates, l.resolveQuorumPort,
 		l.resolveSASL, l.adaptValues, l.dropUnknown, l.loadRoles,
@@ -77,7 +77,8 @@ func LoadContainer(root string, environ []string) (*Container, error) {
 	return &l.result, nil
 }
 
-func (l *containerLoader) run(steps ...func() error) error {
+// untilError runs the steps in order, and stops at the first that fails.
+func untilError(steps ...func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -100,7 +101,7 @@ func LoadRunningContainer(root string, environ []string) (*Container, error) {
 // ExpectsNode reports whether a container runs a node or is about to start one. Compose files also use a Kafka image for
 // containers that only run clients.
 func ExpectsNode(root string, environ []string) bool {
-	return (&containerLoader{environ: environ}).hasRoleVariable() || len(ownProcesses(root, startCommand)) > 0
+	return environment(environ).hasRoleVariable() || len(ownProcesses(root, startCommand)) > 0
 }
 
 // These match command lines in /proc. startCommand also matches the text of a shell command.
@@ -139,9 +140,12 @@ func (l *containerLoader) take(key string) string {
 	return l.value(key)
 }
 
-// getenv returns the value of a variable as it is.
-func (l *containerLoader) getenv(name string) (value string, ok bool) {
-	for _, entry := range l.environ {
+// environment has the variables of a process, in the format of os.Environ.
+type environment []string
+
+// lookup returns the value of a variable as it is.
+func (e environment) lookup(name string) (value string, ok bool) {
+	for _, entry := range e {
 		if value, ok = strings.CutPrefix(entry, name+"="); ok {
 			return value, true
 		}
@@ -150,8 +154,8 @@ func (l *containerLoader) getenv(name string) (value string, ok bool) {
 }
 
 // forBitnami reports whether the variables were written for Bitnami's image.
-func (l *containerLoader) forBitnami() bool {
-	return slices.ContainsFunc(l.environ, func(entry string) bool {
+func (e environment) forBitnami() bool {
+	return slices.ContainsFunc(e, func(entry string) bool {
 		return strings.HasPrefix(entry, "KAFKA_CFG_") || strings.HasPrefix(entry, "ALLOW_PLAINTEXT_LISTENER=")
 	})
 }

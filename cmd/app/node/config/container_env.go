@@ -153,7 +153,7 @@ func (l *containerLoader) readVariables() error {
 			}
 			v.suffix, v.value = suffix, filepath.Join(l.root, "etc/kafka/secrets", v.value)
 			// Apache's image reads these files only for a listener named SSL. Other setups give the value itself too.
-			if _, direct := l.getenv("KAFKA_" + strings.TrimSuffix(suffix, "_FILE")); direct && !pathExists(v.value) {
+			if _, direct := l.environ.lookup("KAFKA_" + strings.TrimSuffix(suffix, "_FILE")); direct && !pathExists(v.value) {
 				continue
 			}
 		}

@@ -38,7 +38,7 @@ func (l *containerLoader) readMounts() error {
 	if err != nil {
 		return exit.Failed("outside a Linux container, use `skiff up`", "list the volumes: %v", err)
 	}
-	_, scripted := l.getenv(StartFileVariable)
+	_, scripted := l.environ.lookup(StartFileVariable)
 	for line := range strings.Lines(string(mounts)) {
 		fields := strings.Fields(line)
 		if len(fields) < 2 {
@@ -54,8 +54,8 @@ func (l *containerLoader) readMounts() error {
 }
 
 // hasRoleVariable reports whether variables describe the node.
-func (l *containerLoader) hasRoleVariable() bool {
-	return slices.ContainsFunc(containerVariables(l.environ), func(v variable) bool { return v.suffix == "PROCESS_ROLES" })
+func (e environment) hasRoleVariable() bool {
+	return slices.ContainsFunc(containerVariables(e), func(v variable) bool { return v.suffix == "PROCESS_ROLES" })
 }
 
 // readMountedFile reads the first server.properties. Container engines create an empty directory for a mistyped host path, and the
@@ -73,7 +73,7 @@ func (l *containerLoader) readMountedFile() error {
 		mounted := slices.Contains(l.mounts, dir) || dir != "/bitnami/kafka/config" && slices.Contains(l.mounts, filepath.Dir(dir))
 		switch {
 		case !mounted || paths != nil:
-		case l.hasRoleVariable():
+		case l.environ.hasRoleVariable():
 			l.warn(dir + " is mounted but has no server.properties, so only variables configure the node")
 		default:
 			return exit.Usage("check the host path of the mount, or remove the mount", "%s is mounted but has no server.properties", dir)
@@ -93,11 +93,11 @@ func (l *containerLoader) readMountedFile() error {
 // readFallbackFile reads a file that the user has put in the place of one of the image, unless the node has another
 // configuration. The defaults would drop the security settings of that file.
 func (l *containerLoader) readFallbackFile(hasFile bool) error {
-	started, _ := l.getenv(StartFileVariable)
+	started, _ := l.environ.lookup(StartFileVariable)
 	if started != "" && started != GeneratedFile {
 		return nil // the command has named its file
 	}
-	configured := hasFile || l.hasRoleVariable()
+	configured := hasFile || l.environ.hasRoleVariable()
 	for _, path := range fallbackFiles {
 		switch {
 		case path == started:

@@ -36,7 +36,7 @@ type Format struct {
 // directory that has data.
 func (f Format) Save(root string, environ []string) error {
 	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
-	if err := l.run(l.readMounts, l.readMountedFile, l.readVariables, l.resolveDirectories); err != nil {
+	if err := untilError(l.readMounts, l.readMountedFile, l.readVariables, l.resolveDirectories); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(splitList(l.value("log.dirs")), l.hasData) {

@@ -106,7 +106,7 @@ func (l *containerLoader) setListeners(key string, list []Listener) {
 	}
 }
 
-// quorumListener returns the name of the quorum's listener.
+// readQuorumListener returns the name of the quorum's listener.
 func (l *containerLoader) quorumListener() string {
 	return append(splitList(l.value("controller.listener.names")), "CONTROLLER")[0]
 }
@@ -123,7 +123,7 @@ func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
 	// Several brokers cannot share localhost:9092, so the brokers of a larger cluster advertise their host names. So do
 	// Bitnami's image, and Debezium's, which gets only the voters.
 	named := slices.ContainsFunc(slices.Collect(maps.Values(l.result.Voters)), func(address string) bool { return !loopback(address) })
-	if _, bitnami := l.getenv("ALLOW_PLAINTEXT_LISTENER"); l.roles == roleBoth && !named && !bitnami && len(l.result.Voters) <= 1 && len(splitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
+	if _, bitnami := l.environ.lookup("ALLOW_PLAINTEXT_LISTENER"); l.roles == roleBoth && !named && !bitnami && len(l.result.Voters) <= 1 && len(splitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
 		l.setDefault("advertised.listeners", "PLAINTEXT://localhost:9092")
 	}
 	advertised, err := ParseListeners(l.value("advertised.listeners"))
@@ -223,7 +223,7 @@ func (l *containerLoader) isOwnAddress(address string) bool {
 	if err != nil {
 		return false // loadRoles reports the invalid address
 	}
-	_, inPod := l.getenv("KUBERNETES_SERVICE_HOST")
+	_, inPod := l.environ.lookup("KUBERNETES_SERVICE_HOST")
 	advertises := slices.ContainsFunc(append(l.listeners("advertised.listeners"), l.listeners("listeners")...), func(a Listener) bool { return a.Host == host })
 	if loopback(address) || advertises && !inPod && !strings.Contains(host, ".") {
 		return true

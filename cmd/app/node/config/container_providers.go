@@ -70,7 +70,7 @@ func (l *containerLoader) provideVariable(name, allowed string) (string, error) 
 	if pattern, err := compilePattern(allowed); allowed != "" && (err != nil || !pattern.MatchString(name)) {
 		return "", fmt.Errorf("%s does not match allowlist.pattern", name)
 	}
-	value, ok := l.getenv(name)
+	value, ok := l.environ.lookup(name)
 	if !ok {
 		return "", fmt.Errorf("the variable %s is not set", name)
 	}

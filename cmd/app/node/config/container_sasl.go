@@ -53,7 +53,7 @@ type credentials struct {
 
 // resolveSASL gives each mechanism of each SASL listener a value of sasl.jaas.config, unless it has one.
 func (l *containerLoader) resolveSASL() error {
-	users, _ := l.getenv(initialUsersVariable)
+	users, _ := l.environ.lookup(initialUsersVariable)
 	if err := l.addUsers(initialUsersVariable, users); err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (l *containerLoader) dropUnusableMechanisms(listener string) {
 // resolveMissingUsers handles listeners that rely on Bitnami's default user. They get SCRAM, which admits no client until a user
 // is created. The other listeners work.
 func (l *containerLoader) resolveMissingUsers(c *credentials, listeners []Listener) error {
-	if !l.forBitnami() || c.path != "" || c.clients != nil || l.value("sasl.kerberos.service.name") != "" {
+	if !l.environ.forBitnami() || c.path != "" || c.clients != nil || l.value("sasl.kerberos.service.name") != "" {
 		return nil
 	}
 	const fix = "set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"

@@ -70,7 +70,7 @@ func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 // printLogins prints the mechanisms and the users of each SASL listener.
 func printLogins(t *testing.T, out io.Writer, v *Values) {
 	t.Helper()
-	b, err := v.broker()
+	b, err := readBroker(v)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func (l *containerLoader) defaultDirectory() string {
 		}
 		// Apache's image never writes there, so its users mount host directories that belong to root. Only a directory
 		// that is known to be empty can be passed over.
-		if entries, err := os.ReadDir(filepath.Join(l.root, dir)); err != nil || len(entries) > 0 || l.forBitnami() || writable(filepath.Join(l.root, dir)) {
+		if entries, err := os.ReadDir(filepath.Join(l.root, dir)); err != nil || len(entries) > 0 || l.environ.forBitnami() || writable(filepath.Join(l.root, dir)) {
 			return dir
 		}
 		l.warn(fmt.Sprintf("the volume at %s gets no data, because user %d cannot write to it; change its owner before you store records", dir, os.Geteuid()))
@@ -84,10 +84,10 @@ func (l *containerLoader) resolveDirectories() error {
 // directory, and a script that waits for the broker there would block the start.
 func (l *containerLoader) resolveInitScripts() error {
 	scripts, _ := filepath.Glob(filepath.Join(l.root, "docker-entrypoint-initdb.d/*.sh")) // the pattern is valid
-	_, nested := l.getenv(InitScriptVariable)
+	_, nested := l.environ.lookup(InitScriptVariable)
 	switch {
 	case scripts == nil || nested:
-	case !l.forBitnami():
+	case !l.environ.forBitnami():
 		l.warn("the scripts in /docker-entrypoint-initdb.d are not run, because no KAFKA_CFG_ variable is set; run them in a second container")
 	case !slices.ContainsFunc(splitList(l.value("log.dirs")), l.hasData):
 		l.result.InitScripts = scripts

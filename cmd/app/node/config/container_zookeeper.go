@@ -23,7 +23,7 @@ func (l *containerLoader) resolveZooKeeper() error {
 	if l.value("node.id") == "-1" { // ZooKeeper would generate an id
 		delete(l.settings, "node.id")
 	}
-	text, _ := l.getenv(singleBrokerVariable)
+	text, _ := l.environ.lookup(singleBrokerVariable)
 	hasQuorum := l.value("controller.quorum.voters") != "" || l.value("process.roles") != "" && l.value("controller.quorum.bootstrap.servers") != ""
 	if single, _ := strconv.ParseBool(text); !single && !hasQuorum {
 		return l.invalid("zookeeper.connect", "Skiff does not use ZooKeeper", fmt.Sprintf(

@@ -11,7 +11,7 @@ import (
 // controllerListener returns the name of the quorum's listener.
 func (v *Values) controllerListener() string {
 	if v.role == RoleQuorum {
-		if bound, _, err := v.quorumListener(); err == nil { // LoadQuorum reports the error
+		if bound, _, err := readQuorumListener(v); err == nil { // LoadQuorum reports the error
 			return bound.Name
 		}
 	}

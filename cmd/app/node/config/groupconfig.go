@@ -5,9 +5,9 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// groupDefaults returns the defaults and bounds of group configs that are set. The controller checks a group's configs
+// readGroupDefaults returns the defaults and bounds of group configs that are set. The controller checks a group's configs
 // against its own values, and each broker applies its own.
-func (v *Values) groupDefaults() (topicconfig.Static, error) {
+func readGroupDefaults(v *Values) (topicconfig.Static, error) {
 	static := topicconfig.Static{}
 	for _, k := range topicconfig.GroupStaticKeys() {
 		if v.given(k.Name) {

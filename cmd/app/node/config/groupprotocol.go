@@ -38,7 +38,7 @@ func listOf(want string, ok func(item string) bool) kind {
 	}}
 }
 
-func (v *Values) groupProtocol() GroupProtocol {
+func readGroupProtocol(v *Values) GroupProtocol {
 	policy := v.word("group.consumer.migration.policy")
 	p := GroupProtocol{
 		Enabled:    slices.ContainsFunc(v.list("group.coordinator.rebalance.protocols"), func(name string) bool { return strings.EqualFold(name, "consumer") }),
@@ -53,7 +53,7 @@ func (v *Values) groupProtocol() GroupProtocol {
 }
 
 // unservedProtocols returns a warning for each group protocol that is enabled, but not implemented.
-func (v *Values) unservedProtocols() (warnings []string) {
+func unservedProtocols(v *Values) (warnings []string) {
 	for _, name := range v.list("group.coordinator.rebalance.protocols") {
 		if strings.EqualFold(name, "share") || strings.EqualFold(name, "streams") {
 			warnings = append(warnings, "group.coordinator.rebalance.protocols has "+name+", which has no effect: Skiff serves only classic and consumer")

@@ -14,11 +14,11 @@ func TestGroupProtocolKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := v.groupProtocol(), (GroupProtocol{MembersMax: 7, Assignors: []string{"range", "uniform"}, Upgrade: true}); !reflect.DeepEqual(got, want) {
+	if got, want := readGroupProtocol(v), (GroupProtocol{MembersMax: 7, Assignors: []string{"range", "uniform"}, Upgrade: true}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if !slices.ContainsFunc(v.unservedProtocols(), func(w string) bool { return strings.Contains(w, "has share, which has no effect") }) {
-		t.Errorf("the warnings are %q", v.unservedProtocols())
+	if !slices.ContainsFunc(unservedProtocols(v), func(w string) bool { return strings.Contains(w, "has share, which has no effect") }) {
+		t.Errorf("the warnings are %q", unservedProtocols(v))
 	}
 	if _, err := load(flagged("group.consumer.assignors", "com.example.MyAssignor")); err == nil || !strings.Contains(err.Error(), "Java classes") {
 		t.Errorf("a custom assignor gets %v", err)

@@ -28,8 +28,8 @@ type ConnectionLimits struct {
 	ConnectionsMax, ConnectionRateMax int
 }
 
-// limits reads the limits of a broker with the given listeners.
-func (v *Values) limits(listeners []Listener) (Limits, error) {
+// readLimits reads the limits of a broker with the given listeners.
+func readLimits(v *Values, listeners []Listener) (Limits, error) {
 	window := time.Duration(v.int64("quota.window.size.seconds")) * time.Second
 	l := Limits{
 		ConnectionLimits:      ConnectionLimits{v.intIfGiven("max.connections"), v.intIfGiven("max.connection.creation.rate")},

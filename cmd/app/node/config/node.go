@@ -105,7 +105,7 @@ func (v *Values) node() (Node, error) {
 	if v.role == RoleBroker && v.given("offsets.topic.replication.factor") {
 		c.Warnings = append(c.Warnings, v.checkMinISR("offsets.topic.replication.factor")...)
 	}
-	groups, err := v.groupDefaults()
+	groups, err := readGroupDefaults(v)
 	if err != nil {
 		return c, err
 	}

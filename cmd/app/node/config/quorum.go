@@ -89,10 +89,10 @@ func LoadQuorum(in Input) (*Quorum, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v.quorum()
+	return readQuorum(v)
 }
 
-func (v *Values) quorum() (*Quorum, error) {
+func readQuorum(v *Values) (*Quorum, error) {
 	node, err := v.node()
 	if err != nil {
 		return nil, err
@@ -130,20 +130,20 @@ func (v *Values) quorum() (*Quorum, error) {
 		}
 	}
 	q.History = History{MaxBytes: v.int64("metadata.history.retention.bytes"), MaxAge: v.millis("metadata.history.retention.ms")}
-	if q.Archive, err = v.archive(); err != nil {
+	if q.Archive, err = readArchive(v); err != nil {
 		return nil, err
 	}
-	if q.DataDir, err = v.metadataDirectory(); err != nil {
+	if q.DataDir, err = readMetadataDirectory(v); err != nil {
 		return nil, err
 	}
-	if q.Listener, q.Advertised, err = v.quorumListener(); err != nil {
+	if q.Listener, q.Advertised, err = readQuorumListener(v); err != nil {
 		return nil, err
 	}
 	return q, nil
 }
 
-// archive reads the snapshot.archive keys.
-func (v *Values) archive() (Archive, error) {
+// readArchive reads the snapshot.archive keys.
+func readArchive(v *Values) (Archive, error) {
 	a := Archive{
 		Interval:       v.millis("snapshot.archive.interval.ms"),
 		RetentionCount: int(v.int32("snapshot.archive.retention.count")),
@@ -162,8 +162,8 @@ func (v *Values) archive() (Archive, error) {
 	return a, nil
 }
 
-// quorumListener selects the quorum's listener from the key listeners.
-func (v *Values) quorumListener() (bound, advertised Listener, err error) {
+// readQuorumListener selects the quorum's listener from the key listeners.
+func readQuorumListener(v *Values) (bound, advertised Listener, err error) {
 	all, err := v.listeners()
 	if err != nil {
 		return bound, advertised, err
@@ -182,8 +182,8 @@ func (v *Values) quorumListener() (bound, advertised Listener, err error) {
 	return all[0], result[0], nil
 }
 
-// metadataDirectory returns metadata.log.dir, which defaults to the first entry of log.dirs.
-func (v *Values) metadataDirectory() (string, error) {
+// readMetadataDirectory returns metadata.log.dir, which defaults to the first entry of log.dirs.
+func readMetadataDirectory(v *Values) (string, error) {
 	if dir := v.text("metadata.log.dir"); dir != "" {
 		path, err := filepath.Abs(dir)
 		if err != nil {
