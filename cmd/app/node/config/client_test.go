@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -27,7 +28,9 @@ func TestClientFileNeverFallsBackToPlaintext(t *testing.T) {
 		"controller.tls=accept":               "want off or required",
 	} {
 		path := filepath.Join(t.TempDir(), "client.properties")
-		appendToFile(t, path, text)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
 		c, err := LoadClient(path)
 		got := fmt.Sprint(err)
 		if err == nil {

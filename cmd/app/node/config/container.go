@@ -124,7 +124,7 @@ func ownProcesses(root string, command *regexp.Regexp) []string {
 
 // put overrides earlier settings of the same key.
 func (l *containerLoader) put(s Setting) {
-	if key, ok := keysByName[s.Key]; ok {
+	if key, ok := KeyNamed(s.Key); ok {
 		s.Key = key.Name
 		delete(l.settings, key.Name+secretFileSuffix)
 	}
@@ -263,7 +263,7 @@ func (l *containerLoader) input(role Role) Input {
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
 		s := l.settings[name]
-		if key, ok := lookupKey(strings.TrimSuffix(name, secretFileSuffix)); ok && l.roles == roleBoth && key.roles&role == 0 {
+		if key, ok := lookupKey(strings.TrimSuffix(name, secretFileSuffix)); ok && l.roles == roleBoth && !key.UsedBy(role) {
 			continue // used by the other process
 		}
 		switch name {

@@ -189,5 +189,5 @@ func needsValue(name string) bool {
 	if slices.Contains([]string{"advertised.listeners", "controller.quorum.voters", "controller.quorum.bootstrap.servers", "cluster.id"}, name) {
 		return true
 	}
-	return known && !key.kind.ok("") && !protectingKey.MatchString(key.Name) && key.Name != "node.id" && !strings.HasPrefix(name, listenerPrefix)
+	return known && !key.Accepts("") && !protectingKey.MatchString(key.Name) && key.Name != "node.id" && !strings.HasPrefix(name, listenerPrefix)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/skiffmq/skiff/brokerd/sasl"
 	"github.com/skiffmq/skiff/internal/pki"
 )
 
@@ -44,18 +45,22 @@ func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 	}
 	fmt.Fprintf(&out, "voters %v, cluster id %q\n", c.Voters, c.ClusterID)
 	for _, node := range c.Nodes() {
+		role := RoleBroker
+		if c.Quorum != nil && node.Values == c.Quorum.Values {
+			role = RoleQuorum
+		}
 		// Print what the child process reads from its environment.
-		child, err := Load(node.Values.role, Input{Env: node.Values.Environ()})
+		child, err := Load(role, Input{Env: node.Values.Environ()})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, v := range child.All() {
 			if d.HasArg(v.Key.Name) {
-				fmt.Fprintf(&out, "%s %s=%s\n", child.role, v.Key.Name, v.Text)
+				fmt.Fprintf(&out, "%s %s=%s\n", role, v.Key.Name, v.Text)
 			}
 		}
-		if child.role == RoleBroker {
-			printLogins(t, &out, child)
+		if role == RoleBroker {
+			printLogins(t, &out, Input{Env: node.Values.Environ()})
 		}
 	}
 	for _, script := range c.InitScripts {
@@ -68,11 +73,15 @@ func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 }
 
 // printLogins prints the mechanisms and the users of each SASL listener.
-func printLogins(t *testing.T, out io.Writer, v *Values) {
+func printLogins(t *testing.T, out io.Writer, in Input) {
 	t.Helper()
-	b, err := readBroker(v)
+	b, err := LoadBroker(in)
 	if err != nil {
 		t.Fatal(err)
+	}
+	text := map[string]string{}
+	for _, v := range b.Values.All() {
+		text[foldKey(v.Key.Name)] = v.Text
 	}
 	for i, l := range b.Listeners {
 		if s := b.Security[i].SASL; s != nil {
@@ -80,7 +89,8 @@ func printLogins(t *testing.T, out io.Writer, v *Values) {
 			for _, name := range slices.Sorted(maps.Keys(s.Passwords)) {
 				fmt.Fprintf(out, " %s:%s", name, string(s.Passwords[name]))
 			}
-			if jaas, _ := v.jaas(l.Name, v.text("sasl.mechanism.inter.broker.protocol")); l.Name == b.InterBroker {
+			key := scopedKey(l.Name+"."+text["sasl.mechanism.inter.broker.protocol"], jaasKey)
+			if jaas, _ := sasl.ParseJAAS(text[foldKey(key)]); l.Name == b.InterBroker {
 				fmt.Fprintf(out, ", brokers log in as %s:%s", jaas.Options["username"], jaas.Options["password"])
 			}
 			fmt.Fprintln(out)

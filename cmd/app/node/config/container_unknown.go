@@ -44,11 +44,8 @@ func misspeltProtection(s Setting) string {
 		_, rest, more = strings.Cut(rest, ".")
 		names = append(names, rest)
 	}
-	candidates := []string{"zookeeper.connect"}
-	for _, p := range protections {
-		candidates = append(candidates, p.key)
-	}
-	for _, k := range keys {
+	candidates := append([]string{"zookeeper.connect"}, UnenforcedKeys()...)
+	for _, k := range Keys(roleBoth) {
 		if protectingKey.MatchString(k.Name) {
 			candidates = append(candidates, k.Name)
 		}
@@ -72,7 +69,7 @@ func (l *containerLoader) losesNothing(key, value string) bool {
 		return strings.Contains(value, "PLAINTEXT") && !strings.Contains(value, "SSL") && !strings.Contains(value, "SASL")
 	}
 	current, given := l.settings[key]
-	if known, ok := keysByName[key]; ok && !given && !strings.HasPrefix(key, "log.retention.") { // the unit may be another
+	if known, ok := KeyNamed(key); ok && !given && !strings.HasPrefix(key, "log.retention.") { // the unit may be another
 		current.Value = known.Default
 	}
 	return value != "" && (strings.EqualFold(value, weakestValue(key)) || value == current.Value)

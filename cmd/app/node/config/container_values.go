@@ -38,8 +38,9 @@ func (l *containerLoader) adaptValues() error {
 	}
 	// Kafka has no such keys, so a KAFKA_ variable with another value was meant for another program.
 	for _, key := range []string{"log.level", "log.format"} {
-		if s, ok := l.settings[key]; ok && strings.HasPrefix(s.Source.Name, "KAFKA_") && !keysByName[key].kind.ok(s.Value) {
-			drop(key, "it is not "+keysByName[key].kind.want)
+		known, _ := KeyNamed(key)
+		if s, ok := l.settings[key]; ok && strings.HasPrefix(s.Source.Name, "KAFKA_") && !known.Accepts(s.Value) {
+			drop(key, "it is not "+known.Want())
 		}
 	}
 	// "requested" admits clients without a certificate too, so it protects nothing. "required" stays an error.

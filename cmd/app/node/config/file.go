@@ -46,6 +46,7 @@ func readFile(path string) ([]Setting, error) {
 	return settings, nil
 }
 
+// readBounded reads a file, and fails if it is larger than fileBytesMax.
 func readBounded(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

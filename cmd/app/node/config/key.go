@@ -13,6 +13,7 @@ const (
 	RoleQuorum Role = 1 << iota
 	RoleBroker
 
+	// roleBoth stands for a key or a container of both roles.
 	roleBoth = RoleQuorum | RoleBroker
 )
 
@@ -278,6 +279,21 @@ func Keys(role Role) []Key {
 	}
 	return list
 }
+
+// KeyNamed returns the key that has a name or an alias. Unlike lookupKey, it accepts no listener prefix.
+func KeyNamed(name string) (*Key, bool) {
+	key, ok := keysByName[name]
+	return key, ok
+}
+
+// UsedBy reports whether a role uses the key.
+func (k *Key) UsedBy(role Role) bool { return k.roles&role != 0 }
+
+// Accepts reports whether a value is valid for the key.
+func (k *Key) Accepts(value string) bool { return k.kind.ok(value) }
+
+// Want describes the valid values, such as "true or false".
+func (k *Key) Want() string { return k.kind.want }
 
 // defaultFor returns the default of the key for a role.
 func (k *Key) defaultFor(role Role) string {

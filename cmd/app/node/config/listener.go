@@ -60,6 +60,7 @@ func ParseListeners(s string) ([]Listener, error) {
 	return list, nil
 }
 
+// parseListener parses NAME://host:port.
 func parseListener(item string) (Listener, error) {
 	name, address, found := strings.Cut(item, "://")
 	if !found || name == "" {

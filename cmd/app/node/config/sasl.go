@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
+// jaasKey is the key with the login modules of SASL.
 const jaasKey = "sasl.jaas.config"
 
 // forMechanism is like forListener, but first looks for listener.name.LISTENER.MECHANISM.KEY.

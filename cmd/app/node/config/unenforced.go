@@ -86,3 +86,11 @@ func (l *layers) checkProtections(v *Values) error {
 	}
 	return exit.Usage(fix+"write "+unenforced+"=accept to start without this protection", "configuration: %s", strings.Join(asked, "; "))
 }
+
+// UnenforcedKeys returns the Kafka keys that ask for a protection that Skiff lacks.
+func UnenforcedKeys() (names []string) {
+	for _, p := range protections {
+		names = append(names, p.key)
+	}
+	return names
+}
