@@ -89,10 +89,11 @@ var layers = []string{
 	"brokerd/brokerdtest",
 
 	"cmd/app",
+	"cmd/app/text/human",
 	"cmd/app/node/config",
 	"cmd/app/node/config/configtest",
+	"cmd/app/image/env",
 	"cmd/app/text/advice",
-	"cmd/app/text/human",
 	"cmd/app/inspect/sample",
 	"cmd/app/inspect/finding",
 	"cmd/app/inspect/explain",

@@ -14,7 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/inspect/records"
 	"github.com/skiffmq/skiff/cmd/app/inspect/schema"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 )
 
 const (
@@ -77,7 +77,7 @@ func (s contentStyle) of(data []byte, size int, decoded *schema.Decoded) content
 		data = fmt.Appendf(nil, "% x", data[:min(len(data), contentLineBytes)])
 	}
 	head := records.Head(data, contentLineBytes)
-	if c.Line = config.Printable(strings.Join(strings.Fields(string(head)), " ")); len(head) < len(data) {
+	if c.Line = human.Printable(strings.Join(strings.Fields(string(head)), " ")); len(head) < len(data) {
 		c.Line += "…"
 	}
 	return c
@@ -116,7 +116,7 @@ func isJSON(data []byte, cut bool) bool {
 
 // escapeText escapes markup, and the characters that hide or reorder text.
 func escapeText(text []byte) template.HTML {
-	return template.HTML(template.HTMLEscapeString(config.PrintableText(string(text))))
+	return template.HTML(template.HTMLEscapeString(human.PrintableText(string(text))))
 }
 
 // indentJSON formats JSON, or its beginning, up to about limit bytes. Unlike json.Indent it can stop, which matters

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect/records"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 )
@@ -139,7 +138,7 @@ func positionText(text string, now time.Time) string {
 
 // keyParameter returns the text that finds a key in the form.
 func keyParameter(key []byte) string {
-	if text := string(key); key == nil || text != "" && config.Printable(text) == text && !strings.HasPrefix(text, hexPrefix) {
+	if text := string(key); key == nil || text != "" && human.Printable(text) == text && !strings.HasPrefix(text, hexPrefix) {
 		return text
 	}
 	return hexPrefix + hex.EncodeToString(key)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/inspect/records"
 	"github.com/skiffmq/skiff/cmd/app/inspect/schema"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -79,7 +79,7 @@ func (s *Sink) write(ctx context.Context, r *kgo.Record) error {
 	}
 	text := s.text.Bytes()
 	if s.Terminal {
-		text = []byte(config.PrintableText(string(text)))
+		text = []byte(human.PrintableText(string(text)))
 	}
 	_, err := s.out.Write(text)
 	return err

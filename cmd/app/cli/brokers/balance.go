@@ -8,7 +8,6 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -90,7 +89,7 @@ func printPlan(s *session.Session, cmd *cobra.Command, value any, plan inspect.B
 			lines = append(lines, fmt.Sprintf("the first %d moves:", len(plan.Moves)))
 		}
 		for _, line := range lines {
-			fmt.Fprintln(cmd.OutOrStdout(), config.Printable(line))
+			fmt.Fprintln(cmd.OutOrStdout(), human.Printable(line))
 		}
 		if len(plan.Moves) == 0 {
 			return nil

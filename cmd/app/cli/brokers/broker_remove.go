@@ -11,7 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -65,7 +65,7 @@ func requestRemoval(s *session.Session, cmd *cobra.Command, req *controllerv1.Re
 		return nil, err
 	}
 	for _, warning := range resp.GetWarnings() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", config.Printable(warning))
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", human.Printable(warning))
 	}
 	plan, brokers := inspect.BalancePlanOf(resp.GetPlan()), []int32{}
 	skipped, done := "is not registered and has no replicas", "is being removed"

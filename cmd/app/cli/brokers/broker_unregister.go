@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -35,9 +35,9 @@ will return, for example with an empty disk.`,
 				})
 				out := session.Outcome{Items: []session.ItemOutcome{session.Item(fmt.Sprintf("broker %d", id), resp.GetError())}, DryRun: resp.GetDryRun()}
 				if warning := resp.GetWarning(); warning != "" {
-					out.Notes = append(out.Notes, "warning: "+config.Printable(warning))
+					out.Notes = append(out.Notes, "warning: "+human.Printable(warning))
 				}
-				if name := config.Printable(resp.GetDenied()); name != "" && !dryRun {
+				if name := human.Printable(resp.GetDenied()); name != "" && !dryRun {
 					out.Notes = append(out.Notes, fmt.Sprintf("the certificates of %[1]s are denied; `skiff pki allow %[1]s` undoes that", name))
 				}
 				return out, err

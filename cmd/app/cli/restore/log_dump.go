@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -253,7 +253,7 @@ func (o *dumped) text(w io.Writer) error {
 	for _, batch := range o.batches {
 		cause, reason := batch.GetCause(), batch.GetReason()
 		line := fmt.Sprintf("  %s %s by %s %s: %s %s", time.UnixMilli(batch.GetTimeMs()).UTC().Format(time.RFC3339Nano), cause.GetRequestKind(), cause.GetPrincipal(), cause.GetClientAddress(), reason.GetCode(), reason.GetText())
-		fmt.Fprintln(&b, config.Printable(line))
+		fmt.Fprintln(&b, human.Printable(line))
 		for _, r := range batch.GetRecords() {
 			if offset > 0 {
 				fmt.Fprintf(&b, "    %d ", offset)

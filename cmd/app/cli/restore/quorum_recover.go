@@ -13,7 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/cli/voters"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -81,7 +81,7 @@ func RecoverCommand(s *session.Session) *cobra.Command {
 	return cmd
 }
 
-func (r *recovering) note(line string) { fmt.Fprintln(r.stderr, config.Printable(line)) }
+func (r *recovering) note(line string) { fmt.Fprintln(r.stderr, human.Printable(line)) }
 
 func (r *recovering) run(ctx context.Context) error {
 	nodes, err := voters.ParseVoters(r.voters)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/cli/voters"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -156,7 +156,7 @@ func bootstrapOptions(s *session.Session, clusterID string, progress *output.Pro
 	certificate, err := s.QuorumTLS()
 	return bootstrap.Options{
 		ClusterID: clusterID, TLS: certificate, Dial: s.Dial,
-		Progress: func(line string) { fmt.Fprintln(progress, config.Printable(line)) },
+		Progress: func(line string) { fmt.Fprintln(progress, human.Printable(line)) },
 		Advance: func(p bootstrap.Phase) {
 			progress.Update(output.Task{Name: p.Name, Done: p.Done, Total: p.Total, Unit: p.Unit})
 		},

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/security"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/console/login"
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
 	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
@@ -74,25 +75,25 @@ To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 }
 
 // prepareContainer runs the user's init scripts, and returns the configuration that they leave.
-func prepareContainer(ctx context.Context) (*config.Container, error) {
-	c, err := config.LoadContainer("/", os.Environ())
+func prepareContainer(ctx context.Context) (*env.Container, error) {
+	c, err := env.Load("/", os.Environ())
 	if err != nil || c.InitScripts == nil {
 		return c, err
 	}
 	for _, path := range c.InitScripts {
 		script := exec.CommandContext(ctx, "bash", path)
-		script.Env = append(os.Environ(), config.InitScriptVariable+"=1")
+		script.Env = append(os.Environ(), env.InitScriptVariable+"=1")
 		script.Stdout, script.Stderr = os.Stdout, os.Stderr // with pipes, Run would wait for the script's background jobs
 		if err := script.Run(); err != nil {
 			return nil, exit.Failed("correct the script; it runs before the broker starts", "run %s: %w", path, err)
 		}
 	}
-	return config.LoadContainer("/", os.Environ())
+	return env.Load("/", os.Environ())
 }
 
 // createUsers creates the SCRAM credentials that are missing. It keeps the others, so that a restart never undoes a change of
 // a password.
-func createUsers(ctx context.Context, quorum *client.Client, users []config.ScramUser, logger hclog.Logger) error {
+func createUsers(ctx context.Context, quorum *client.Client, users []env.ScramUser, logger hclog.Logger) error {
 	const verb = "create the SCRAM users"
 	for _, user := range users {
 		existing, err := quorum.ListScramCredentials(ctx, &controllerv1.ListScramCredentialsRequest{Names: []string{user.User}})

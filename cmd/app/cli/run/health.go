@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -33,13 +33,13 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 		Example: "  skiff health\n  skiff health --admin 127.0.0.1:9645 --controllers c1:9093,c2:9093,c3:9093",
 		Args:    session.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if ifNode && session.InContainerImage() && !config.ExpectsNode("/", os.Environ()) {
+			if ifNode && session.InContainerImage() && !env.ExpectsNode("/", os.Environ()) {
 				fmt.Fprintln(cmd.OutOrStdout(), "this container runs no node")
 				return nil
 			}
 			defaultAdmins, defaultControllers := !cmd.Flags().Changed("admin"), !cmd.Flags().Changed("controllers")
 			if session.InContainerImage() && (defaultAdmins || defaultControllers) {
-				c, err := config.LoadRunningContainer("/", os.Environ())
+				c, err := env.LoadRunning("/", os.Environ())
 				if err != nil {
 					return err
 				}

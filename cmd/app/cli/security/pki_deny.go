@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/pki"
@@ -135,7 +135,7 @@ To use the name again without its old certificates, issue a new one, and run
 			if resp.GetChanged() {
 				out.Items = []session.ItemOutcome{session.Item(args[0], nil)}
 			} else {
-				out.Notes = []string{fmt.Sprintf("%s is not denied; `skiff pki denied` lists the names", config.Printable(args[0]))}
+				out.Notes = []string{fmt.Sprintf("%s is not denied; `skiff pki denied` lists the names", human.Printable(args[0]))}
 			}
 			return out, err
 		}})

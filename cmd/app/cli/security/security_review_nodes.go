@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/principal"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -50,7 +50,7 @@ func warnOfRemovedNodes(s *session.Session, cmd *cobra.Command, img *fsm.Image) 
 				fix = fmt.Sprintf("run `skiff pki deny %s`", node)
 			}
 			if _, denied := img.Denial(node.String()); !denied {
-				cmd.PrintErrf("warning: %s %d was removed, but its name is not denied; %s\n", node.Role, node.ID, config.Printable(fix))
+				cmd.PrintErrf("warning: %s %d was removed, but its name is not denied; %s\n", node.Role, node.ID, human.Printable(fix))
 			}
 		}
 		return nil

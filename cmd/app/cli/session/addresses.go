@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
@@ -28,7 +29,7 @@ func InContainerImage() bool { return os.Getenv("SKIFF_CONTAINER") != "" }
 
 // containerAddresses returns the addresses of the quorum that this container belongs to.
 func containerAddresses() (Addresses, error) {
-	c, err := config.LoadRunningContainer("/", os.Environ())
+	c, err := env.LoadRunning("/", os.Environ())
 	if err != nil {
 		return Addresses{}, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
@@ -37,7 +38,7 @@ func (s *Session) credentials() (*config.Client, error) {
 	if !InContainerImage() || s.OnlyBrokers() || s.profile != "" {
 		return &config.Client{}, nil
 	}
-	c, err := config.LoadRunningContainer("/", os.Environ())
+	c, err := env.LoadRunning("/", os.Environ())
 	if err != nil {
 		return &config.Client{}, nil // the image can also run only the tool; find reports the error if it matters
 	}

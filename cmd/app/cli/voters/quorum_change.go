@@ -15,7 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
@@ -172,7 +172,7 @@ func (q *quorumChange) print(w io.Writer) error {
 
 func (q *quorumChange) warn() {
 	if warning := q.resp.GetWarning(); warning != "" {
-		fmt.Fprintln(q.session.Stderr, "warning:", config.Printable(warning))
+		fmt.Fprintln(q.session.Stderr, "warning:", human.Printable(warning))
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/security"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/inspect/doctor"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/principal"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -61,7 +61,7 @@ func (q *quorumChange) adviseDenial(old *oldCertificate) {
 }
 
 func printDenyCommand(w io.Writer, id int32, command string) {
-	fmt.Fprintf(w, "an old certificate of node %d can read all credentials until it is denied; if no process needs it, run `%s`\n", id, config.Printable(command))
+	fmt.Fprintf(w, "an old certificate of node %d can read all credentials until it is denied; if no process needs it, run `%s`\n", id, human.Printable(command))
 }
 
 // AdviseDenials prints the commands that deny the nodes that a restore or a recovery has left behind. It denies nothing,
@@ -90,7 +90,7 @@ func (q *quorumChange) denyOldCertificate(ctx context.Context) {
 		q.adviseDenial(old)
 		return
 	case q.req.GetDryRun():
-		fmt.Fprintf(q.session.Stderr, "the change would deny the old certificates of %s; --keep-certificate prevents that\n", config.Printable(old.name))
+		fmt.Fprintf(q.session.Stderr, "the change would deny the old certificates of %s; --keep-certificate prevents that\n", human.Printable(old.name))
 		return
 	}
 	q.awaitExit(ctx)
@@ -101,11 +101,11 @@ func (q *quorumChange) denyOldCertificate(ctx context.Context) {
 		_, err = q.client.DenyCertificate(ctx, &controllerv1.DenyCertificateRequest{Context: session.RequestContext("DenyCertificate"), Denial: denial})
 	}
 	if err != nil {
-		fmt.Fprintf(q.session.Stderr, "warning: cannot deny %s: %s\n", config.Printable(old.name), config.Printable(client.Reason(err)))
+		fmt.Fprintf(q.session.Stderr, "warning: cannot deny %s: %s\n", human.Printable(old.name), human.Printable(client.Reason(err)))
 		q.adviseDenial(old)
 		return
 	}
-	fmt.Fprintln(q.session.Stderr, config.Printable(summary))
+	fmt.Fprintln(q.session.Stderr, human.Printable(summary))
 }
 
 // denialOf returns the denial of the old node's name, and a line for the operator. A successor keeps its certificate.

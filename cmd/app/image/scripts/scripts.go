@@ -20,6 +20,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
@@ -196,7 +197,7 @@ func (c *call) unsupported(format string, args ...any) error {
 func (c *call) printf(format string, args ...any) { fmt.Fprintf(c.Stdout, format, args...) }
 
 func (c *call) warn(warning string) {
-	fmt.Fprintf(c.Stderr, "%s: warning: %s\n", c.name, config.Printable(warning))
+	fmt.Fprintf(c.Stderr, "%s: warning: %s\n", c.name, human.Printable(warning))
 }
 
 // getenv returns the last value of a variable, or "".

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -34,7 +35,7 @@ var placeholders = []string{
 }
 
 // generatedFiles are the files that the images of Confluent, Apache and Bitnami write at startup.
-var generatedFiles = []string{config.GeneratedFile, "/opt/kafka/config/server.properties", "/opt/bitnami/kafka/config/server.properties"}
+var generatedFiles = []string{env.GeneratedFile, "/opt/kafka/config/server.properties", "/opt/bitnami/kafka/config/server.properties"}
 
 // variables is the environment for `skiff container`.
 type variables map[string]string
@@ -101,9 +102,9 @@ func (c *call) serverStart(context.Context) error {
 func (c *call) serverVariables(path string, overrides []string) (variables, error) {
 	name := strings.TrimPrefix(path, c.root)
 	content, err := os.ReadFile(path)
-	v, settings := variables{config.StartFileVariable: name}, map[string]string{}
-	marked := bytes.Contains(content, []byte(config.ImageMark))
-	ofImage := marked || name == config.GeneratedFile
+	v, settings := variables{env.StartFileVariable: name}, map[string]string{}
+	marked := bytes.Contains(content, []byte(env.ImageMark))
+	ofImage := marked || name == env.GeneratedFile
 	if errors.Is(err, os.ErrNotExist) && slices.Contains(generatedFiles, name) && c.getenv("KAFKA_PROCESS_ROLES")+c.getenv("KAFKA_CFG_PROCESS_ROLES") != "" {
 		ofImage = true // a mount hides the image's file, and the other image would have written it there
 	} else if settings, err = config.ReadProperties(path); err != nil {

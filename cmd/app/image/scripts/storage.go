@@ -9,13 +9,13 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/brokerd/logdir"
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
 // storage is kafka-storage. It only stores its options, because a node prepares its directories at the first start.
 func (c *call) storage(context.Context) error {
-	var f config.Format
+	var f env.Format
 	file := c.flags.StringP("config", "c", "", "the node's properties `FILE`")
 	id := c.flags.StringP("cluster-id", "t", "", "has no effect; the variable CLUSTER_ID sets the `ID`")
 	users := c.flags.StringArrayP("add-scram", "S", nil, "create a user: `SCRAM-SHA-512=[name=NAME,password=PASSWORD]` (repeatable)")
@@ -42,7 +42,7 @@ func (c *call) storage(context.Context) error {
 			c.warn("--release-version and --feature have no effect; `skiff feature list` shows the levels")
 		}
 		if *standalone {
-			f.Voters = config.Standalone
+			f.Voters = env.Standalone
 		}
 		return c.saveFormat(*file, f, *users)
 	default:
@@ -58,7 +58,7 @@ func randomUUID() string {
 	return base64.RawURLEncoding.EncodeToString(id)
 }
 
-func (c *call) saveFormat(file string, f config.Format, users []string) error {
+func (c *call) saveFormat(file string, f env.Format, users []string) error {
 	for _, user := range users {
 		mechanism, list, _ := strings.Cut(strings.Trim(user, `"' `), "=")
 		fields := map[string]string{}
@@ -91,7 +91,7 @@ func (c *call) storageInfo(file string) error {
 	if err != nil {
 		return err
 	}
-	node, err := config.LoadContainer(cmp.Or(c.root, "/"), v.environ())
+	node, err := env.Load(cmp.Or(c.root, "/"), v.environ())
 	if err != nil {
 		return err
 	}

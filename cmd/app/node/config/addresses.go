@@ -41,9 +41,9 @@ func (lookup LookupFunc) checkAdvertised(ctx context.Context, bound, advertised 
 	switch {
 	case err != nil:
 		return warn(fmt.Sprintf("does not resolve on this machine (%v); set advertised.listeners to a name that clients can resolve", err))
-	case !local && loopback(bound.Address()):
+	case !local && IsLoopback(bound.Address()):
 		return warn(fmt.Sprintf("is unreachable, because the process listens only on %s; set listeners=%s://:%d", bound.Address(), bound.Name, bound.Port))
-	case !loopback(advertised.Address()):
+	case !IsLoopback(advertised.Address()):
 		// Debian maps the machine's own name to 127.0.1.1, so only a literal loopback address counts below.
 		return nil
 	}
@@ -58,7 +58,7 @@ func (lookup LookupFunc) checkAdvertised(ctx context.Context, bound, advertised 
 // isLoopback reports whether host:port resolves to a loopback address.
 func (lookup LookupFunc) isLoopback(ctx context.Context, address string) (bool, error) {
 	host, _, err := net.SplitHostPort(address)
-	if err != nil || loopback(address) {
+	if err != nil || IsLoopback(address) {
 		return err == nil, err
 	}
 	ips, err := lookup(ctx, host)

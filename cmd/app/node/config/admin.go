@@ -41,7 +41,7 @@ func (v *Values) readAdminAccess(c *Node) error {
 	}
 	for _, address := range c.AdminListeners {
 		switch {
-		case loopback(address) || token != "" || v.flag("admin.allow.anonymous"):
+		case IsLoopback(address) || token != "" || v.flag("admin.allow.anonymous"):
 		case c.ControllerTLS != nil && !c.ControllerTLS.Optional:
 			return v.problem("admin.listeners", "set admin.tls=true or admin.token.file; or admin.allow.anonymous=true if a firewall protects the port",
 				"this node requires TLS, but %s would serve /status and /metrics without authentication", address)

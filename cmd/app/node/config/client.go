@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	kgosasl "github.com/twmb/franz-go/pkg/sasl"
@@ -26,7 +27,7 @@ type Client struct {
 }
 
 // ProtocolID returns Kafka's number of the protocol, as in a broker's registration.
-func (c *Client) ProtocolID() int32 { return protocolIDs[c.Protocol] }
+func (c *Client) ProtocolID() int32 { return ProtocolIDs[c.Protocol] }
 
 // LoadClient reads a file with Kafka's client keys, and the certificates that it names. It ignores keys that do not
 // concern security, because producers and consumers often share the file. The error is an [*exit.Error].
@@ -48,7 +49,7 @@ func readClient(path string) (*Client, error) {
 
 // ReadProperties returns the keys of a file. It checks none of them.
 func ReadProperties(path string) (map[string]string, error) {
-	data, err := readBounded(path)
+	data, err := ReadBounded(path)
 	if err != nil {
 		return nil, err
 	}
@@ -67,11 +68,11 @@ func ReadProperties(path string) (map[string]string, error) {
 // KafkaClient of a JAAS file that a variable such as KAFKA_OPTS names.
 func ClientOf(path string, values map[string]string, environ []string) (_ *Client, err error) {
 	c := &Client{Protocol: strings.ToUpper(cmp.Or(values["security.protocol"], "PLAINTEXT"))}
-	if _, ok := protocolIDs[c.Protocol]; !ok {
+	if _, ok := ProtocolIDs[c.Protocol]; !ok {
 		return nil, fmt.Errorf("security.protocol is %q, want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", c.Protocol)
 	}
 	if strings.HasPrefix(c.Protocol, "SASL_") {
-		if c.SASL, err = clientLogin(values, jaasFile(environ)); err != nil {
+		if c.SASL, err = clientLogin(values, JAASFile(environ)); err != nil {
 			return nil, err
 		}
 	}
@@ -93,7 +94,7 @@ func clientLogin(values map[string]string, jaasPath string) (kgosasl.Mechanism, 
 }
 
 func loginFromFile(path, mechanism string) (kgosasl.Mechanism, error) {
-	data, err := readBounded(path)
+	data, err := ReadBounded(path)
 	if err != nil {
 		return nil, err
 	}
@@ -137,4 +138,19 @@ func (c *Client) openTLS(path string, values map[string]string) error {
 			"the quorum accepts only client certificates, and %s has none", path)
 	}
 	return nil
+}
+
+// JaasOption matches the JVM option that names a JAAS file.
+var JaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config=+["']?(?:file:)?([^\s"']+)["']?`)
+
+// JAASFile returns the JAAS file that a variable with JVM options names, or "".
+func JAASFile(environ []string) string {
+	for _, name := range []string{"_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS", "KAFKA_JMX_OPTS", "JAVA_TOOL_OPTIONS"} {
+		for _, entry := range environ {
+			if match := JaasOption.FindStringSubmatch(entry); match != nil && strings.HasPrefix(entry, name+"=") {
+				return match[1]
+			}
+		}
+	}
+	return ""
 }

@@ -24,7 +24,7 @@ func (v *Values) controllerListener() string {
 func (v *Values) controllerTLSMode() (string, error) {
 	const key = "listener.security.protocol.map"
 	name := v.controllerListener()
-	protocols, _ := parseProtocols(v.text(key)) // Load has validated the value
+	protocols, _ := ParseProtocols(v.text(key)) // Load has validated the value
 	implied := ""
 	switch cmp.Or(protocols[name], name) {
 	case "PLAINTEXT":
@@ -84,4 +84,4 @@ func (n *Node) checkPlaintextQuorum(v *Values) error {
 }
 
 // Exposed reports whether other machines can reach the quorum port without TLS.
-func (q *Quorum) Exposed() bool { return q.ControllerTLS == nil && !loopback(q.Listener.Address()) }
+func (q *Quorum) Exposed() bool { return q.ControllerTLS == nil && !IsLoopback(q.Listener.Address()) }

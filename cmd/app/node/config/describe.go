@@ -67,12 +67,12 @@ func (v *Values) synonyms(value Value) (list []kmsg.DescribeConfigsResponseResou
 //
 // A client can use the result to test a guess. Kafka allows that for the secrets of TLS stores, and no others match here.
 func (v *Values) Has(name, text string) bool {
-	k, known := lookupKey(name)
+	k, known := LookupKey(name)
 	if !known {
 		return false
 	}
 	general := cmp.Or(k.general, k.Name)
-	value := v.values[cmp.Or(v.scoped[foldKey(name)], general)]
+	value := v.values[cmp.Or(v.scoped[FoldKey(name)], general)]
 	if store, isType := strings.CutSuffix(name, "store.type"); isType && value.Text == "" { // it is detected from the file
 		return k.kind.ok(text) && !v.Has(store+"store.location", "")
 	}

@@ -9,8 +9,8 @@ import (
 // envPrefixes lists the prefixes of environment variables, lowest precedence first.
 var envPrefixes = []string{"KAFKA_", "SKIFF_"}
 
-// ownVariables matches the SKIFF_ variables that are not config keys.
-var ownVariables = regexp.MustCompile(`^SKIFF_(DATA|CONTROLLERS|COMMAND_CONFIG|PROFILE|PROFILE_FILE|SCHEMA_REGISTRY|CONSOLE_(PASSWORD|PASSWORD_FILE|LISTEN|ALLOWED_HOSTS)|CONTAINER|COMBINED|SINGLE_BROKER|INITIAL_USERS|CI|KEEP|BIN|TEST_.*)$`)
+// OwnVariables matches the SKIFF_ variables that are not config keys.
+var OwnVariables = regexp.MustCompile(`^SKIFF_(DATA|CONTROLLERS|COMMAND_CONFIG|PROFILE|PROFILE_FILE|SCHEMA_REGISTRY|CONSOLE_(PASSWORD|PASSWORD_FILE|LISTEN|ALLOWED_HOSTS)|CONTAINER|COMBINED|SINGLE_BROKER|INITIAL_USERS|CI|KEEP|BIN|TEST_.*)$`)
 
 // serviceLink matches the variables that Kubernetes puts into every pod for a Service named skiff or kafka.
 var serviceLink = regexp.MustCompile(`^(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_\d+_(TCP|UDP)(_.*)?)?)$`)
@@ -31,7 +31,7 @@ func readEnv(environ []string) envFound {
 	for key := range keysByName {
 		names[envName(key)] = key
 		if keysByName[key].Secret {
-			names[envName(key+secretFileSuffix)] = key + secretFileSuffix
+			names[envName(key+SecretFileSuffix)] = key + SecretFileSuffix
 		}
 	}
 	var found envFound
@@ -54,7 +54,7 @@ func (f *envFound) add(names map[string]string, prefix, rest, value string) {
 		f.settings = append(f.settings, s)
 		return
 	}
-	if ownVariables.MatchString(prefix+rest) || serviceLink.MatchString(rest) {
+	if OwnVariables.MatchString(prefix+rest) || serviceLink.MatchString(rest) {
 		return
 	}
 	if key, ok := unusedEnv(rest); ok {
@@ -67,4 +67,19 @@ func (f *envFound) add(names map[string]string, prefix, rest, value string) {
 	}
 	s.Key = strings.ToLower(strings.ReplaceAll(rest, "_", "."))
 	f.unknown = append(f.unknown, s)
+}
+
+// CombinedVariable is set in the environment of the processes of a container that runs both roles.
+const CombinedVariable = "SKIFF_COMBINED"
+
+// Environ returns SKIFF_* variables that give a child process the same configuration. Unlike command-line flags, they do not
+// show secrets to other users.
+func (v *Values) Environ() []string {
+	var environ []string
+	for _, value := range v.All() {
+		if value.Source.Kind != SourceDefault {
+			environ = append(environ, "SKIFF_"+envName(value.Key.Name)+"="+value.Text)
+		}
+	}
+	return environ
 }

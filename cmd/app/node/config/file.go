@@ -10,14 +10,14 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// fileBytesMax bounds a configuration file; Kafka's own example has 7 KB.
-const fileBytesMax = 1 << 20
+// FileBytesMax bounds a configuration file; Kafka's own example has 7 KB.
+const FileBytesMax = 1 << 20
 
 // readFiles returns the settings of several files, in order.
 func readFiles(paths []string) ([]Setting, error) {
 	var all []Setting
 	for _, path := range paths {
-		settings, err := readFile(path)
+		settings, err := ReadFile(path)
 		if err != nil {
 			return nil, err
 		}
@@ -26,13 +26,13 @@ func readFiles(paths []string) ([]Setting, error) {
 	return all, nil
 }
 
-// readFile reads a configuration file. A missing or empty file is an error, because a node that fell back to the
+// ReadFile reads a configuration file. A missing or empty file is an error, because a node that fell back to the
 // defaults could join the wrong cluster.
-func readFile(path string) ([]Setting, error) {
+func ReadFile(path string) ([]Setting, error) {
 	if path == "" {
 		return nil, exit.Usage("pass a file name, or omit --config", "--config is empty")
 	}
-	data, err := readBounded(path)
+	data, err := ReadBounded(path)
 	if err != nil {
 		return nil, &exit.Error{Code: exit.CodeUsage, Cause: fmt.Sprintf("configuration file: %v", err), Fix: "pass the path of a readable file to --config", Err: err}
 	}
@@ -46,19 +46,19 @@ func readFile(path string) ([]Setting, error) {
 	return settings, nil
 }
 
-// readBounded reads a file, and fails if it is larger than fileBytesMax.
-func readBounded(path string) ([]byte, error) {
+// ReadBounded reads a file, and fails if it is larger than FileBytesMax.
+func ReadBounded(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
+	data, err := io.ReadAll(io.LimitReader(f, FileBytesMax+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(data) > fileBytesMax {
-		return nil, fmt.Errorf("%s is larger than %d bytes", path, fileBytesMax)
+	if len(data) > FileBytesMax {
+		return nil, fmt.Errorf("%s is larger than %d bytes", path, FileBytesMax)
 	}
 	return data, nil
 }
@@ -69,5 +69,5 @@ func parseFile(path string, data []byte) ([]Setting, error) {
 	case ".yaml", ".yml":
 		return parseYAML(path, data)
 	}
-	return parseProperties(path, data)
+	return ParseProperties(path, data)
 }

@@ -33,7 +33,7 @@ var (
 // listOf accepts a list that has at least one item, and only items that pass ok.
 func listOf(want string, ok func(item string) bool) kind {
 	return kind{want: want, typ: topicconfig.TypeList, ok: func(s string) bool {
-		list := splitList(s)
+		list := SplitList(s)
 		return len(list) > 0 && !slices.ContainsFunc(list, func(item string) bool { return !ok(item) })
 	}}
 }

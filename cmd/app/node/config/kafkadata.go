@@ -64,6 +64,6 @@ func belongsToKafka(dir string) bool {
 	if !exists("meta.properties") || exists("meta") {
 		return false
 	}
-	text, err := readBounded(filepath.Join(dir, "meta.properties"))
+	text, err := ReadBounded(filepath.Join(dir, "meta.properties"))
 	return err != nil || !bytes.HasPrefix(text, []byte(skiffPropertiesHeader))
 }

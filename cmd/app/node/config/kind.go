@@ -51,7 +51,7 @@ func oneOf(words ...string) kind {
 
 // rolesOf accepts a list of Kafka's process roles.
 var rolesOf = kind{want: "broker or controller", typ: topicconfig.TypeList, ok: func(s string) bool {
-	list := splitList(s)
+	list := SplitList(s)
 	for _, role := range list {
 		if role != "broker" && role != "controller" {
 			return false
@@ -70,14 +70,14 @@ var (
 	amount = number("a number of at least 1", 1, math.MaxFloat64)
 
 	policyList = kind{want: "delete, compact, both separated by a comma, or an empty value", ok: func(s string) bool {
-		list := splitList(s)
+		list := SplitList(s)
 		return !slices.ContainsFunc(list, func(word string) bool { return word != "compact" && word != "delete" })
 	}}
 	topicList = kind{want: "topic names separated by commas", ok: func(s string) bool {
 		return topicconfig.ValidateServer(topicconfig.BalanceExcludedTopics, s) == nil
 	}}
 	pattern = kind{want: "a regular expression (https://golang.org/s/re2syntax)", ok: func(s string) bool {
-		_, err := compilePattern(s)
+		_, err := CompilePattern(s)
 		return err == nil
 	}}
 	listenerList = kind{want: "a list of NAME://host:port", typ: topicconfig.TypeList, ok: func(s string) bool {
@@ -85,7 +85,7 @@ var (
 		return err == nil && len(list) > 0
 	}}
 	addressList = kind{want: "a list of host:port", typ: topicconfig.TypeList, ok: func(s string) bool {
-		for _, a := range splitList(s) {
+		for _, a := range SplitList(s) {
 			if !isAddress(a) {
 				return false
 			}
@@ -93,25 +93,25 @@ var (
 		return true
 	}}
 	peerList = kind{want: "a list of id@host:port", typ: topicconfig.TypeList, ok: func(s string) bool {
-		_, err := parsePeers(s)
+		_, err := ParsePeers(s)
 		return err == nil
 	}}
 	protocolMap = kind{want: "a list of NAME:PROTOCOL, where PROTOCOL is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", ok: func(s string) bool {
-		_, err := parseProtocols(s)
+		_, err := ParseProtocols(s)
 		return err == nil
 	}}
 )
 
-// compilePattern compiles a regular expression that is anchored at both ends.
-func compilePattern(s string) (*regexp.Regexp, error) {
+// CompilePattern compiles a regular expression that is anchored at both ends.
+func CompilePattern(s string) (*regexp.Regexp, error) {
 	if _, err := regexp.Compile(s); err != nil {
 		return nil, err // checked first, because "a)(b" would become valid inside the parentheses below
 	}
 	return regexp.Compile(`\A(?:` + s + `)\z`)
 }
 
-// splitList splits at commas and drops white space and empty items, as Kafka does.
-func splitList(s string) []string {
+// SplitList splits at commas and drops white space and empty items, as Kafka does.
+func SplitList(s string) []string {
 	var list []string
 	for item := range strings.SplitSeq(s, ",") {
 		if item = strings.TrimSpace(item); item != "" {
@@ -131,10 +131,10 @@ func isAddress(s string) bool {
 	return err == nil
 }
 
-// parsePeers parses a comma-separated list of id@host:port.
-func parsePeers(s string) (map[int32]string, error) {
+// ParsePeers parses a comma-separated list of id@host:port.
+func ParsePeers(s string) (map[int32]string, error) {
 	peers := make(map[int32]string)
-	for _, item := range splitList(s) {
+	for _, item := range SplitList(s) {
 		id, address, found := strings.Cut(item, "@")
 		n, err := strconv.ParseInt(id, 10, 32)
 		if !found || err != nil || n < 0 || !isAddress(address) {

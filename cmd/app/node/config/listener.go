@@ -21,8 +21,8 @@ type Listener struct {
 	Guessed bool
 }
 
-// protocolIDs has the ids of Kafka's SecurityProtocol enum.
-var protocolIDs = map[string]int32{"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
+// ProtocolIDs has the ids of Kafka's SecurityProtocol enum.
+var ProtocolIDs = map[string]int32{"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
 
 // Address returns host:port.
 func (l Listener) Address() string {
@@ -33,10 +33,10 @@ func (l Listener) Address() string {
 func (l Listener) String() string { return l.Name + "://" + l.Address() }
 
 // ProtocolID returns Kafka's id of the security protocol.
-func (l Listener) ProtocolID() int32 { return protocolIDs[l.Protocol] }
+func (l Listener) ProtocolID() int32 { return ProtocolIDs[l.Protocol] }
 
-// wildcard reports whether the listener binds every interface.
-func (l Listener) wildcard() bool {
+// IsWildcard reports whether the listener binds every interface.
+func (l Listener) IsWildcard() bool {
 	ip := net.ParseIP(l.Host)
 	return l.Host == "" || ip != nil && ip.IsUnspecified()
 }
@@ -45,8 +45,8 @@ func (l Listener) wildcard() bool {
 // that comes from listener.security.protocol.map.
 func ParseListeners(s string) ([]Listener, error) {
 	var list []Listener
-	for _, item := range splitList(s) {
-		l, err := parseListener(item)
+	for _, item := range SplitList(s) {
+		l, err := ParseListener(item)
 		if err != nil {
 			return nil, err
 		}
@@ -60,8 +60,8 @@ func ParseListeners(s string) ([]Listener, error) {
 	return list, nil
 }
 
-// parseListener parses NAME://host:port.
-func parseListener(item string) (Listener, error) {
+// ParseListener parses NAME://host:port.
+func ParseListener(item string) (Listener, error) {
 	name, address, found := strings.Cut(item, "://")
 	if !found || name == "" {
 		return Listener{}, fmt.Errorf("listener %q is not NAME://host:port", item)
@@ -77,13 +77,13 @@ func parseListener(item string) (Listener, error) {
 	return Listener{Name: strings.ToUpper(name), Host: host, Port: uint16(n)}, nil
 }
 
-// parseProtocols reads listener.security.protocol.map.
-func parseProtocols(s string) (map[string]string, error) {
+// ParseProtocols reads listener.security.protocol.map.
+func ParseProtocols(s string) (map[string]string, error) {
 	protocols := make(map[string]string)
-	for _, item := range splitList(s) {
+	for _, item := range SplitList(s) {
 		name, protocol, found := strings.Cut(item, ":")
 		name, protocol = strings.ToUpper(strings.TrimSpace(name)), strings.ToUpper(strings.TrimSpace(protocol))
-		if _, known := protocolIDs[protocol]; !found || name == "" || !known {
+		if _, known := ProtocolIDs[protocol]; !found || name == "" || !known {
 			return nil, fmt.Errorf("%q is not NAME:PROTOCOL", item)
 		}
 		protocols[name] = protocol

@@ -71,13 +71,13 @@ func (b *Broker) readSecurity(v *Values) error {
 			}
 		}
 		if b.acceptsFollowers(l) && v.word("node.identity") == "certificate" && (s.TLS == nil || s.TLS.ClientAuth == tls.NoClientCert) {
-			return v.problem("node.identity", "give the listener TLS, and set "+scopedKey(l.Name, "ssl.client.auth")+"=required",
+			return v.problem("node.identity", "give the listener TLS, and set "+ScopedKey(l.Name, "ssl.client.auth")+"=required",
 				"brokers replicate over listener %s, which does not ask for certificates", l.Name)
 		}
 		b.Security = append(b.Security, s)
 	}
 	usesTLS := b.ControllerTLS != nil || slices.ContainsFunc(b.Security, func(s ListenerSecurity) bool { return s.TLS != nil })
-	if !usesTLS && v.word("ssl.client.auth") != "none" && v.word(unenforced) != "accept" {
+	if !usesTLS && v.word("ssl.client.auth") != "none" && v.word(UnenforcedKey) != "accept" {
 		return v.problem("ssl.client.auth", "remove the key, or map a listener to SSL in listener.security.protocol.map", "no listener has TLS")
 	}
 	return v.checkAuthenticationScopes(b.Listeners)
@@ -85,9 +85,9 @@ func (b *Broker) readSecurity(v *Values) error {
 
 func (v *Values) listenerSecurity(l Listener) (s ListenerSecurity, err error) {
 	usesTLS, usesSASL := strings.HasSuffix(l.Protocol, "SSL"), strings.HasPrefix(l.Protocol, "SASL")
-	s.Exposed = !usesTLS && !loopback(l.Address())
+	s.Exposed = !usesTLS && !IsLoopback(l.Address())
 	clientAuth := v.forListener(l.Name, "ssl.client.auth")
-	ownClientAuth := strings.HasPrefix(clientAuth, listenerPrefix)
+	ownClientAuth := strings.HasPrefix(clientAuth, ListenerPrefix)
 	if usesTLS {
 		settings, err := v.tls(l.Name)
 		if err != nil {
@@ -106,8 +106,8 @@ func (v *Values) listenerSecurity(l Listener) (s ListenerSecurity, err error) {
 	return s, err
 }
 
-// scopedKey returns Kafka's spelling of a key with a listener prefix.
-func scopedKey(scope, key string) string { return listenerPrefix + strings.ToLower(scope) + "." + key }
+// ScopedKey returns Kafka's spelling of a key with a listener prefix.
+func ScopedKey(scope, key string) string { return ListenerPrefix + strings.ToLower(scope) + "." + key }
 
 // SecurityWarnings describes what the listeners leave unprotected against other hosts.
 func (b *Broker) SecurityWarnings() (warnings []string) {
@@ -118,7 +118,7 @@ func (b *Broker) SecurityWarnings() (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("listener %s fetches its OAUTHBEARER keys without TLS: an attacker on the network can log in as any user; use an https URL", l.Name))
 		}
 		switch {
-		case loopback(l.Address()):
+		case IsLoopback(l.Address()):
 			continue
 		case s.SASL == nil && !s.requiresCertificate():
 			open = append(open, l.Name)

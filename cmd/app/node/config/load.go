@@ -54,7 +54,7 @@ var urlSecret = regexp.MustCompile(`(://)[^/\s]*(@)`)
 type Values struct {
 	role     Role
 	values   map[string]Value
-	scoped   map[string]string // the names in values that have a listener prefix, by foldKey
+	scoped   map[string]string // the names in values that have a listener prefix, by FoldKey
 	warnings []string
 	hostname func() (string, error)
 }
@@ -103,8 +103,8 @@ func CheckSettings(role Role, settings []string, origin string) error {
 	var in Input
 	for _, text := range settings {
 		key, value, _ := strings.Cut(text, "=")
-		name, isFile := strings.CutSuffix(key, secretFileSuffix)
-		if k, known := lookupKey(name); !isFile || !known || !k.Secret {
+		name, isFile := strings.CutSuffix(key, SecretFileSuffix)
+		if k, known := LookupKey(name); !isFile || !known || !k.Secret {
 			in.Flags = append(in.Flags, Setting{Key: key, Value: strings.TrimSpace(value), Source: Source{Kind: SourceHelm, Name: origin}})
 		}
 	}
@@ -123,7 +123,7 @@ func (v *Values) misplaced() []string {
 	if settings == nil {
 		return nil
 	}
-	return []string{fmt.Sprintf("these settings take effect only in the configuration of %s: %s", v.role.other(), formatSettings(settings))}
+	return []string{fmt.Sprintf("these settings take effect only in the configuration of %s: %s", v.role.other(), FormatSettings(settings))}
 }
 
 // deriveBootstrap uses the addresses in controller.quorum.voters if no bootstrap servers are set.
@@ -133,7 +133,7 @@ func (v *Values) deriveBootstrap() {
 		return
 	}
 	var addresses []string
-	for _, voter := range splitList(voters.Text) {
+	for _, voter := range SplitList(voters.Text) {
 		_, address, _ := strings.Cut(voter, "@")
 		addresses = append(addresses, address)
 	}
@@ -182,11 +182,11 @@ type layers struct {
 func (l *layers) apply(v *Values, settings []Setting) {
 	for _, s := range settings {
 		s = l.readSecret(s)
-		key, known := lookupKey(s.Key)
+		key, known := LookupKey(s.Key)
 		switch {
 		case known && key.roles&v.role != 0:
 			l.set(v, *key, s)
-		case known || unusedKey(s.Key):
+		case known || IsUnusedKey(s.Key):
 			l.unused = append(l.unused, s)
 		default:
 			l.unknown = append(l.unknown, s)
@@ -196,8 +196,8 @@ func (l *layers) apply(v *Values, settings []Setting) {
 
 // readSecret replaces the setting KEY.file=path with KEY=contents, if KEY is a secret.
 func (l *layers) readSecret(s Setting) Setting {
-	name, isFile := strings.CutSuffix(s.Key, secretFileSuffix)
-	key, known := lookupKey(name)
+	name, isFile := strings.CutSuffix(s.Key, SecretFileSuffix)
+	key, known := LookupKey(name)
 	if !known || !key.Secret {
 		return s
 	}
@@ -207,7 +207,7 @@ func (l *layers) readSecret(s Setting) Setting {
 		}
 		return s
 	}
-	data, err := readBounded(s.Value)
+	data, err := ReadBounded(s.Value)
 	text := strings.TrimSpace(string(data))
 	if err == nil && text == "" {
 		err = fmt.Errorf("%s is empty", s.Value)
@@ -220,7 +220,7 @@ func (l *layers) readSecret(s Setting) Setting {
 
 // set assigns a value. Within one source the key's own name wins over an alias; otherwise the last value wins.
 func (l *layers) set(v *Values, key Key, s Setting) {
-	if strings.HasPrefix(key.Name, listenerPrefix) {
+	if strings.HasPrefix(key.Name, ListenerPrefix) {
 		key.Name = v.scopedName(key.Name)
 		s.Key = key.Name
 	}
@@ -258,13 +258,13 @@ func (l *layers) validate(v *Values) error {
 		fix = "use the path of a readable file that contains the secret"
 	}
 	for _, s := range l.unknown {
-		if s.Source.Kind == SourceFile && strings.Trim(s.Value, "=") == "" && base64Line.MatchString(s.Key) { // it may be part of a private key
+		if s.Source.Kind == SourceFile && strings.Trim(s.Value, "=") == "" && Base64Line.MatchString(s.Key) { // it may be part of a private key
 			wrong = append(wrong, fmt.Sprintf("%s is not key=value", s.Source))
 			fix = cmp.Or(fix, "if a value has several lines, end all but the last with a backslash")
 			continue
 		}
 		wrong = append(wrong, fmt.Sprintf("unknown key %q (%s)", s.Key, s.Source))
-		if near := nearest(v.role, s.Key); near != "" && fix == "" {
+		if near := NearestKey(v.role, s.Key); near != "" && fix == "" {
 			fix = fmt.Sprintf("did you mean %s?", near)
 		}
 	}
@@ -275,7 +275,7 @@ func (l *layers) validate(v *Values) error {
 			fix = cmp.Or(fix, "write the value without quotes")
 			continue
 		}
-		if providerReference.MatchString(value.Text) { // for a secret, the placeholder itself would become the password
+		if ProviderReference.MatchString(value.Text) { // for a secret, the placeholder itself would become the password
 			wrong = append(wrong, fmt.Sprintf("%s (%s): placeholders of config.providers are not supported", k.Name, value.Source))
 			fix = cmp.Or(fix, placeholderFix(k))
 			continue
@@ -300,19 +300,19 @@ func (l *layers) validate(v *Values) error {
 	return exit.Usage(fix, "configuration: %s", strings.Join(wrong, "; "))
 }
 
-// providerReference matches a placeholder for Kafka's config.providers, such as ${file:/run/secrets:password}.
-var providerReference = regexp.MustCompile(`\$\{[\w.-]+:[^}]*\}`)
+// ProviderReference matches a placeholder for Kafka's config.providers, such as ${file:/run/secrets:password}.
+var ProviderReference = regexp.MustCompile(`\$\{[\w.-]+:[^}]*\}`)
 
-// placeholderFix says what to write instead of a providerReference.
+// placeholderFix says what to write instead of a ProviderReference.
 func placeholderFix(k Key) string {
 	if k.Secret {
-		return "put the whole value into a file, and set " + k.Name + secretFileSuffix
+		return "put the whole value into a file, and set " + k.Name + SecretFileSuffix
 	}
 	return "write the value itself, or set the variable SKIFF_" + envName(k.Name)
 }
 
-// base64Line matches a line of a PEM block. Keys have dots or are in lower case.
-var base64Line = regexp.MustCompile(`^[a-z]*[A-Z0-9+/][a-zA-Z0-9+/]*$`)
+// Base64Line matches a line of a PEM block. Keys have dots or are in lower case.
+var Base64Line = regexp.MustCompile(`^[a-z]*[A-Z0-9+/][a-zA-Z0-9+/]*$`)
 
 // quoted reports whether a value is enclosed in quotes. Java properties keep the quotes, so log.dirs="/data" would be a
 // relative path.
@@ -324,22 +324,22 @@ func quoted(text string) bool {
 func (l *layers) warnings() []string {
 	var lines []string
 	if len(l.unused) > 0 {
-		lines = append(lines, "these settings have no effect on this process: "+formatSettings(l.unused))
+		lines = append(lines, "these settings have no effect on this process: "+FormatSettings(l.unused))
 	}
 	if len(l.foreign) > 0 {
-		lines = append(lines, "these environment variables match no config key: "+formatSettings(l.foreign))
+		lines = append(lines, "these environment variables match no config key: "+FormatSettings(l.foreign))
 	}
 	if len(l.twice) > 0 {
 		lines = append(lines, "these keys are set more than once, and the last value is used: "+strings.Join(l.twice, ", "))
 	}
 	for _, key := range l.exposed {
-		lines = append(lines, fmt.Sprintf("%s is on the command line, where every user of this machine can read it; put it into a file and set %s%s", key, key, secretFileSuffix))
+		lines = append(lines, fmt.Sprintf("%s is on the command line, where every user of this machine can read it; put it into a file and set %s%s", key, key, SecretFileSuffix))
 	}
 	return lines
 }
 
-// formatSettings lists settings with their sources, sorted and without duplicates.
-func formatSettings(settings []Setting) string {
+// FormatSettings lists settings with their sources, sorted and without duplicates.
+func FormatSettings(settings []Setting) string {
 	names := make([]string, 0, len(settings))
 	for _, s := range settings {
 		if s.Source.Kind == SourceEnv {

@@ -178,7 +178,7 @@ func TestEmptyOrMissingFileIsRejected(t *testing.T) {
 		"empty yaml":    write(t, "empty.yaml", "---\n"),
 		"null yaml":     write(t, "null.yml", "~\n"),
 		"directory":     t.TempDir(),
-		"too large":     write(t, "large.properties", strings.Repeat("# comment\n", fileBytesMax/10+1)),
+		"too large":     write(t, "large.properties", strings.Repeat("# comment\n", FileBytesMax/10+1)),
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Load(RoleBroker, fromFile(path))

@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// nearest returns the key of a role that is closest to name by edit distance, or "" when none is close.
-func nearest(role Role, name string) string {
-	return closest(name, max(3, len(name)/3), func(yield func(string) bool) {
+// NearestKey returns the key of a role that is closest to name by edit distance, or "" when none is close.
+func NearestKey(role Role, name string) string {
+	return Closest(name, max(3, len(name)/3), func(yield func(string) bool) {
 		for _, k := range Keys(role) {
 			if !yield(k.Name) {
 				return
@@ -20,14 +20,14 @@ func nearest(role Role, name string) string {
 
 // nearestFlag returns the flag whose name is closest to name, or "" when none is close.
 func nearestFlag(flags *pflag.FlagSet, name string) string {
-	return closest(name, max(1, len(name)/3), func(yield func(string) bool) {
+	return Closest(name, max(1, len(name)/3), func(yield func(string) bool) {
 		more := true
 		flags.VisitAll(func(f *pflag.Flag) { more = more && (f.Hidden || yield(f.Name)) })
 	})
 }
 
-// closest returns the candidate with the smallest edit distance to name, at most limit, or "".
-func closest(name string, limit int, candidates iter.Seq[string]) string {
+// Closest returns the candidate with the smallest edit distance to name, at most limit, or "".
+func Closest(name string, limit int, candidates iter.Seq[string]) string {
 	best, bestDistance := "", limit+1
 	for c := range candidates {
 		if d := levenshtein.ComputeDistance(name, c); d < bestDistance {

@@ -131,14 +131,14 @@ func (v *Values) checkRoles() error {
 		return nil
 	}
 	roles := v.list("process.roles")
-	if len(roles) == 1 && roles[0] == v.role.kafkaRole() {
+	if len(roles) == 1 && roles[0] == v.role.KafkaRole() {
 		return nil
 	}
 	if len(roles) > 1 {
-		return v.problem("process.roles", fmt.Sprintf("run two processes: this one with --set process.roles=%s, and skiff %s for the other role, each with its own --node-id and --data-dir", v.role.kafkaRole(), v.role.other()),
+		return v.problem("process.roles", fmt.Sprintf("run two processes: this one with --set process.roles=%s, and skiff %s for the other role, each with its own --node-id and --data-dir", v.role.KafkaRole(), v.role.other()),
 			"a process can have only one role")
 	}
-	return v.problem("process.roles", "start the other binary with this file, or correct process.roles", "%s requires %q", v.role, v.role.kafkaRole())
+	return v.problem("process.roles", "start the other binary with this file, or correct process.roles", "%s requires %q", v.role, v.role.KafkaRole())
 }
 
 func (v *Values) topicDefaults() TopicDefaults {
@@ -169,13 +169,13 @@ func (v *Values) directories() ([]string, error) {
 
 // protocols sets the security protocol of each listener.
 func (v *Values) protocols(key string, listeners []Listener) ([]Listener, error) {
-	protocols, err := parseProtocols(v.text("listener.security.protocol.map"))
+	protocols, err := ParseProtocols(v.text("listener.security.protocol.map"))
 	if err != nil {
 		return nil, v.problem("listener.security.protocol.map", "write NAME:PROTOCOL", "%v", err)
 	}
 	for i, l := range listeners {
 		protocol, mapped := protocols[l.Name]
-		if _, isProtocol := protocolIDs[l.Name]; !mapped && isProtocol {
+		if _, isProtocol := ProtocolIDs[l.Name]; !mapped && isProtocol {
 			protocol, mapped = l.Name, true
 		}
 		if !mapped && (len(protocols) == 0 || v.role == RoleQuorum) {
@@ -237,7 +237,7 @@ func (v *Values) advertised(bound []Listener) ([]Listener, error) {
 
 // advertisedHost replaces an empty host with this machine's name. It rejects 0.0.0.0, which clients cannot connect to.
 func (v *Values) advertisedHost(key string, l Listener) (string, error) {
-	if !l.wildcard() {
+	if !l.IsWildcard() {
 		return l.Host, nil
 	}
 	if l.Host != "" {
@@ -253,8 +253,8 @@ func (v *Values) advertisedHost(key string, l Listener) (string, error) {
 	return name, nil
 }
 
-// loopback reports whether host:port is localhost or a loopback IP address.
-func loopback(address string) bool {
+// IsLoopback reports whether host:port is localhost or a loopback IP address.
+func IsLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return false

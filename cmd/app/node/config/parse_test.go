@@ -14,7 +14,7 @@ import (
 func TestPropertiesAreReadAsJavaReadsThem(t *testing.T) {
 	text := "a=1\nb : 2\nc 3\n  d\t=\t4  \n# e=5\n! f=6\ng=\n" +
 		"h=one,\\\n   two\ni\\ j=\\u0041\\t\\\\\r\nk=v=w\rl\nm=a\\=b\nn\\:o=1\np=end\\"
-	got, err := parseProperties("f", []byte(text))
+	got, err := ParseProperties("f", []byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestPropertiesAreRefused(t *testing.T) {
 	for name, text := range map[string]string{
 		"no key": "=value\n", "short escape": "a=\\u12\n", "bad escape": "a=\\u12xy\n", "no text": "a=\xff\n",
 	} {
-		if _, err := parseProperties("f", []byte(text)); err == nil {
+		if _, err := ParseProperties("f", []byte(text)); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 	}
@@ -99,7 +99,7 @@ func FuzzParseProperties(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		first, err := parseProperties("f", data)
+		first, err := ParseProperties("f", data)
 		if err != nil {
 			return
 		}
@@ -107,7 +107,7 @@ func FuzzParseProperties(f *testing.F) {
 		for _, s := range first {
 			plain.WriteString(plainProperty(s.Key) + "=" + plainProperty(s.Value) + "\n")
 		}
-		second, err := parseProperties("f", []byte(plain.String()))
+		second, err := ParseProperties("f", []byte(plain.String()))
 		if err != nil {
 			t.Fatalf("%v\n%q", err, plain.String())
 		}

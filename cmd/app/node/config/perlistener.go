@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// listenerPrefix starts a key that applies to one listener, such as listener.name.internal.ssl.client.auth. The part
+// ListenerPrefix starts a key that applies to one listener, such as listener.name.internal.ssl.client.auth. The part
 // between the prefix and the key is the scope: a listener, or a listener and a SASL mechanism.
-const listenerPrefix = "listener.name."
+const ListenerPrefix = "listener.name."
 
-// lookupKey returns the key with this name or alias. For a name with a listener prefix it returns a copy of the key
+// LookupKey returns the key with this name or alias. For a name with a listener prefix it returns a copy of the key
 // under that name.
-func lookupKey(name string) (*Key, bool) {
+func LookupKey(name string) (*Key, bool) {
 	if key, known := keysByName[name]; known {
 		return key, true
 	}
-	rest, found := strings.CutPrefix(name, listenerPrefix)
+	rest, found := strings.CutPrefix(name, ListenerPrefix)
 	for found {
 		_, rest, found = strings.Cut(rest, ".")
 		if key, known := keysByName[rest]; known && key.perListener {
@@ -30,12 +30,12 @@ func lookupKey(name string) (*Key, bool) {
 	return nil, false
 }
 
-// unknownAfterPrefix reports whether name has a listener prefix, followed by a key that neither Skiff nor Kafka has.
-func unknownAfterPrefix(name string) bool {
-	rest, scoped := strings.CutPrefix(name, listenerPrefix)
+// UnknownAfterPrefix reports whether name has a listener prefix, followed by a key that neither Skiff nor Kafka has.
+func UnknownAfterPrefix(name string) bool {
+	rest, scoped := strings.CutPrefix(name, ListenerPrefix)
 	for more := scoped; more; {
 		_, rest, more = strings.Cut(rest, ".")
-		if keysByName[rest] != nil || unusedKey(rest) {
+		if keysByName[rest] != nil || IsUnusedKey(rest) {
 			return false
 		}
 	}
@@ -44,15 +44,15 @@ func unknownAfterPrefix(name string) bool {
 
 var separators = regexp.MustCompile(`[._-]+`)
 
-// foldKey makes all spellings of a key equal. The name of an environment variable does not show which of its underscores
+// FoldKey makes all spellings of a key equal. The name of an environment variable does not show which of its underscores
 // are dots, so SASL_SSL may arrive as sasl.ssl.
-func foldKey(name string) string { return separators.ReplaceAllString(strings.ToLower(name), ".") }
+func FoldKey(name string) string { return separators.ReplaceAllString(strings.ToLower(name), ".") }
 
 // scopedEnv returns the key that the variable KAFKA_<name> sets, if that is a known key with a listener prefix.
 func scopedEnv(name string) string {
-	key := foldKey(name)
-	for _, candidate := range []string{key, strings.TrimSuffix(key, secretFileSuffix)} {
-		if _, known := lookupKey(candidate); known && strings.HasPrefix(key, listenerPrefix) {
+	key := FoldKey(name)
+	for _, candidate := range []string{key, strings.TrimSuffix(key, SecretFileSuffix)} {
+		if _, known := LookupKey(candidate); known && strings.HasPrefix(key, ListenerPrefix) {
 			return key
 		}
 	}
@@ -61,16 +61,16 @@ func scopedEnv(name string) string {
 
 // scopedName registers a key with a listener prefix, and returns the spelling under which its value is stored.
 func (v *Values) scopedName(name string) string {
-	if _, seen := v.scoped[foldKey(name)]; !seen {
-		v.scoped[foldKey(name)] = name
+	if _, seen := v.scoped[FoldKey(name)]; !seen {
+		v.scoped[FoldKey(name)] = name
 	}
-	return v.scoped[foldKey(name)]
+	return v.scoped[FoldKey(name)]
 }
 
 // forListener returns the name under which the value of key for a scope is stored: the name with the listener prefix if
 // that is set, otherwise key. A scope is a listener such as "INTERNAL", or a listener and a mechanism: "INTERNAL.PLAIN".
 func (v *Values) forListener(scope, key string) string {
-	if name, set := v.scoped[foldKey(listenerPrefix+scope+"."+key)]; set {
+	if name, set := v.scoped[FoldKey(ListenerPrefix+scope+"."+key)]; set {
 		return name
 	}
 	return key
@@ -89,10 +89,10 @@ func (v *Values) scopedKeys() []Key {
 // listener.name.internal.ssl.client.auth, that listener would accept clients without a certificate.
 func (v *Values) checkAuthenticationScopes(listeners []Listener) error {
 	const mapKey, mechanisms = "listener.security.protocol.map", "sasl.enabled.mechanisms"
-	if v.word(unenforced) == "accept" {
+	if v.word(UnenforcedKey) == "accept" {
 		return nil
 	}
-	protocols, _ := parseProtocols(v.text(mapKey)) // Load has validated the value
+	protocols, _ := ParseProtocols(v.text(mapKey)) // Load has validated the value
 	// A file that several nodes share can configure listeners that this one does not have.
 	names := slices.Concat(slices.Collect(maps.Keys(protocols)), v.list("controller.listener.names"), []string{v.controllerListener()})
 	for _, l := range listeners {
@@ -105,7 +105,7 @@ func (v *Values) checkAuthenticationScopes(listeners []Listener) error {
 		for _, key := range []string{"ssl.client.auth", mechanisms} {
 			applies := func(listener string) bool { return v.forListener(listener, key) == scoped.Name }
 			if strings.HasSuffix(scoped.Name, "."+key) && !slices.ContainsFunc(names, applies) {
-				return v.problem(scoped.Name, "write "+listenerPrefix+"NAME."+key+" with a name from listeners, or remove the key", "no such listener")
+				return v.problem(scoped.Name, "write "+ListenerPrefix+"NAME."+key+" with a name from listeners, or remove the key", "no such listener")
 			}
 		}
 	}
@@ -120,7 +120,7 @@ func (v *Values) checkScopes() (warnings []string) {
 		listeners = append(listeners, Listener{Name: adminListener})
 	}
 	for _, key := range v.scopedKeys() {
-		named := func(l Listener) bool { return strings.HasPrefix(foldKey(key.Name), foldKey(listenerPrefix+l.Name+".")) }
+		named := func(l Listener) bool { return strings.HasPrefix(FoldKey(key.Name), FoldKey(ListenerPrefix+l.Name+".")) }
 		if !slices.ContainsFunc(listeners, named) {
 			warnings = append(warnings, fmt.Sprintf("%s (%s) has no effect, because this process has no such listener", key.Name, v.Source(key.Name)))
 		}

@@ -7,11 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// parseProperties parses the format of java.util.Properties. A line is "key=value", "key: value" or "key value".
+// ParseProperties parses the format of java.util.Properties. A line is "key=value", "key: value" or "key value".
 // Comments start with # or !, and a trailing backslash continues the line.
 //
 // It returns duplicate keys too, with their line numbers, so that the caller can warn about them.
-func parseProperties(name string, data []byte) ([]Setting, error) {
+func ParseProperties(name string, data []byte) ([]Setting, error) {
 	if !utf8.Valid(data) {
 		return nil, fmt.Errorf("%s is not UTF-8 text", name)
 	}
@@ -67,21 +67,21 @@ func splitProperty(line string) (key, value string, err error) {
 	if rest != "" && (rest[0] == '=' || rest[0] == ':') {
 		rest = trimBlank(rest[1:])
 	}
-	if key, err = unescape(line[:end]); err != nil {
+	if key, err = Unescape(line[:end]); err != nil {
 		return "", "", err
 	}
 	if key == "" {
 		return "", "", fmt.Errorf("line has no key: %.40q", line)
 	}
-	if value, err = unescape(rest); err != nil {
+	if value, err = Unescape(rest); err != nil {
 		return "", "", fmt.Errorf("%s: %w", key, err)
 	}
 	// Java keeps white space at the end of a value; Kafka trims it when it reads the value.
 	return key, strings.TrimSpace(value), nil
 }
 
-// unescape decodes \t, \n, \r, \f and \uXXXX. As in Java, a backslash before any other character is dropped.
-func unescape(s string) (string, error) {
+// Unescape decodes \t, \n, \r, \f and \uXXXX. As in Java, a backslash before any other character is dropped.
+func Unescape(s string) (string, error) {
 	if !strings.Contains(s, `\`) {
 		return s, nil
 	}

@@ -110,7 +110,7 @@ func readQuorum(v *Values) (*Quorum, error) {
 		RecoveryElectionWait:   v.millis("recovery.election.wait.ms"),
 		UncleanRecoveryTimeout: cmp.Or(v.millis("unclean.recovery.timeout.ms"), time.Nanosecond),
 	}
-	if q.Peers, err = parsePeers(v.text("controller.quorum.peers")); err != nil {
+	if q.Peers, err = ParsePeers(v.text("controller.quorum.peers")); err != nil {
 		return nil, v.problem("controller.quorum.peers", "write id@host:port", "%v", err)
 	}
 	q.Tokens = Tokens{
@@ -125,7 +125,7 @@ func readQuorum(v *Values) (*Quorum, error) {
 		MaxReplicationFactor: int(v.int32("create.topic.policy.max.replication.factor")),
 	}
 	if text := v.text("create.topic.policy.name.pattern"); text != "" {
-		if q.Policy.NamePattern, err = compilePattern(text); err != nil {
+		if q.Policy.NamePattern, err = CompilePattern(text); err != nil {
 			return nil, v.problem("create.topic.policy.name.pattern", "write "+pattern.want, "%v", err)
 		}
 	}

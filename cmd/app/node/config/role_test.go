@@ -197,7 +197,7 @@ func TestEveryKeyHasAType(t *testing.T) {
 			if k.Doc == "" {
 				t.Errorf("%s is not described", k.Name)
 			}
-			if unusedKey(k.Name) {
+			if IsUnusedKey(k.Name) {
 				t.Errorf("%s is listed as unused too", k.Name)
 			}
 		}
@@ -212,7 +212,7 @@ func TestNearest(t *testing.T) {
 		"node.idd": "node.id", "advertised.listener": "advertised.listeners", "log.retention.hour": "log.retention.hours",
 		"completely.different.and.much.longer.than.any": "", "x": "",
 	} {
-		if got := nearest(RoleBroker, name); got != want {
+		if got := NearestKey(RoleBroker, name); got != want {
 			t.Errorf("nearest(%q) = %q, want %q", name, got, want)
 		}
 	}

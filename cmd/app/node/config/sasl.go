@@ -14,8 +14,8 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
-// jaasKey is the key with the login modules of SASL.
-const jaasKey = "sasl.jaas.config"
+// JAASKey is the key with the login modules of SASL.
+const JAASKey = "sasl.jaas.config"
 
 // forMechanism is like forListener, but first looks for listener.name.LISTENER.MECHANISM.KEY.
 func (v *Values) forMechanism(listener, mechanism, key string) string {
@@ -29,7 +29,7 @@ func (v *Values) forMechanism(listener, mechanism, key string) string {
 func (v *Values) readSASL(listener string, s *ListenerSecurity) error {
 	key := v.forListener(listener, "sasl.enabled.mechanisms")
 	fix := "write " + key + "=SCRAM-SHA-512; SCRAM-SHA-256, PLAIN and OAUTHBEARER work too"
-	s.SASL, s.SessionMax = &sasl.Config{Mechanisms: splitList(strings.ToUpper(v.text(key)))}, map[string]time.Duration{}
+	s.SASL, s.SessionMax = &sasl.Config{Mechanisms: SplitList(strings.ToUpper(v.text(key)))}, map[string]time.Duration{}
 	s.FailureDelay = v.millis("connection.failed.authentication.delay.ms")
 	s.SASLBytesMax = v.int32(v.forListener(listener, "sasl.server.max.receive.size"))
 	if len(s.SASL.Mechanisms) == 0 {
@@ -59,14 +59,14 @@ func (v *Values) readSASL(listener string, s *ListenerSecurity) error {
 }
 
 func jaasExample(listener, mechanism, options string) string {
-	return fmt.Sprintf("write %s=%s required %s;", scopedKey(listener+"."+mechanism, jaasKey), sasl.LoginModule(mechanism), options)
+	return fmt.Sprintf("write %s=%s required %s;", ScopedKey(listener+"."+mechanism, JAASKey), sasl.LoginModule(mechanism), options)
 }
 
 // jaas returns the JAAS configuration of a mechanism, or the zero value. As in Kafka, the key counts only with the names
 // of both the listener and the mechanism.
 func (v *Values) jaas(listener, mechanism string) (sasl.JAAS, error) {
-	key := v.forListener(listener+"."+mechanism, jaasKey)
-	if key == jaasKey || v.text(key) == "" {
+	key := v.forListener(listener+"."+mechanism, JAASKey)
+	if key == JAASKey || v.text(key) == "" {
 		return sasl.JAAS{}, nil
 	}
 	jaas, err := sasl.ParseJAAS(v.text(key))
@@ -105,7 +105,7 @@ func (v *Values) oauth(listener string, jaas sasl.JAAS) (c sasl.OAuthConfig, err
 		store, err = tlsfiles.Open(settings, nil)
 	}
 	if err != nil {
-		return c, v.problem(v.forMechanism(listener, sasl.OAuthBearer, jaasKey), "correct its ssl.* options", "%v", err)
+		return c, v.problem(v.forMechanism(listener, sasl.OAuthBearer, JAASKey), "correct its ssl.* options", "%v", err)
 	}
 	c.KeysTLS = store.ClientConfig(c.KeysURL.Hostname())
 	return c, nil

@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
-// unenforced is the key that lets a process start although it cannot enforce some security settings.
-const unenforced = "unenforced.security"
+// UnenforcedKey is the key that lets a process start although it cannot enforce some security settings.
+const UnenforcedKey = "unenforced.security"
 
 // protection is a Kafka setting that Skiff cannot enforce. Ignoring it would admit clients that Kafka rejects, or
 // remove records that Kafka keeps.
@@ -48,7 +48,7 @@ var protections = []protection{
 // asksFor returns the protection that a setting enables, if any.
 func asksFor(s Setting) (protection, bool) {
 	for _, p := range protections {
-		if s.Key == p.key || strings.HasPrefix(s.Key, listenerPrefix) && strings.HasSuffix(s.Key, "."+p.key) {
+		if s.Key == p.key || strings.HasPrefix(s.Key, ListenerPrefix) && strings.HasSuffix(s.Key, "."+p.key) {
 			none := func(value string) bool { return strings.EqualFold(value, s.Value) }
 			return p, s.Value != "" && !slices.ContainsFunc(p.without, none)
 		}
@@ -58,7 +58,7 @@ func asksFor(s Setting) (protection, bool) {
 
 // checkProtections rejects security settings that Skiff cannot enforce, unless unenforced.security=accept.
 func (l *layers) checkProtections(v *Values) error {
-	if v.word(unenforced) == "accept" {
+	if v.word(UnenforcedKey) == "accept" {
 		return nil
 	}
 	last := make(map[string]Setting) // only the value with the highest precedence counts
@@ -68,8 +68,8 @@ func (l *layers) checkProtections(v *Values) error {
 	var asked []string
 	fix := ""
 	for _, s := range l.unused {
-		if unknownAfterPrefix(s.Key) { // the value is not shown, because it may be a password
-			return exit.Usage("write "+listenerPrefix+"NAME.KEY with a key from `skiff config print`; or write "+unenforced+"=accept to ignore it",
+		if UnknownAfterPrefix(s.Key) { // the value is not shown, because it may be a password
+			return exit.Usage("write "+ListenerPrefix+"NAME.KEY with a key from `skiff config print`; or write "+UnenforcedKey+"=accept to ignore it",
 				"configuration: unknown key %q (%s)", s.Key, s.Source)
 		}
 		p, asks := asksFor(s)
@@ -84,7 +84,7 @@ func (l *layers) checkProtections(v *Values) error {
 	if asked == nil {
 		return nil
 	}
-	return exit.Usage(fix+"write "+unenforced+"=accept to start without this protection", "configuration: %s", strings.Join(asked, "; "))
+	return exit.Usage(fix+"write "+UnenforcedKey+"=accept to start without this protection", "configuration: %s", strings.Join(asked, "; "))
 }
 
 // UnenforcedKeys returns the Kafka keys that ask for a protection that Skiff lacks.

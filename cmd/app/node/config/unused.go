@@ -68,8 +68,8 @@ var unusedKeys = []string{
 	"unstable.api.versions.enable", "unstable.feature.versions.enable",
 }
 
-// unusedKey reports whether key is a Kafka key that Skiff ignores.
-func unusedKey(key string) bool {
+// IsUnusedKey reports whether key is a Kafka key that Skiff ignores.
+func IsUnusedKey(key string) bool {
 	if slices.Contains(unusedKeys, key) {
 		return true
 	}

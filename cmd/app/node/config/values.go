@@ -26,7 +26,7 @@ func (v *Values) text(key string) string { return v.get(key).Text }
 
 func (v *Values) word(key string) string { return strings.ToLower(v.text(key)) }
 
-func (v *Values) list(key string) []string { return splitList(v.text(key)) }
+func (v *Values) list(key string) []string { return SplitList(v.text(key)) }
 
 func (v *Values) flag(key string) bool { return v.word(key) == "true" }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -29,7 +30,7 @@ import (
 // A failure of the console stops no node.
 type Container struct {
 	// Config selects the roles and configures them.
-	Config *config.Container
+	Config *env.Container
 	// Executable is the binary that the children run.
 	Executable string
 	// NoInit leaves a new quorum uninitialised, so that a snapshot can be restored into it.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/logdir"
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
 	"github.com/skiffmq/skiff/internal/exit"
@@ -24,7 +25,7 @@ import (
 const waitLogInterval = 10 * time.Second
 
 // QuorumTLS loads the certificate with which a container connects to the quorum. It returns nil for plaintext.
-func QuorumTLS(c *config.Container) (*tlsfiles.Store, error) {
+func QuorumTLS(c *env.Container) (*tlsfiles.Store, error) {
 	settings := c.Nodes()[0].ControllerTLS
 	if settings == nil {
 		return nil, nil

@@ -7,11 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 )
 
 func TestContainerWaitsForItsOwnName(t *testing.T) {
-	c := &Container{Config: &config.Container{Broker: &config.Broker{Listeners: []config.Listener{{}, {Host: "kafka"}}}}}
+	c := &Container{Config: &env.Container{Broker: &config.Broker{Listeners: []config.Listener{{}, {Host: "kafka"}}}}}
 	for registered, want := range map[time.Duration]time.Duration{0: 0, 2 * time.Second: 2 * time.Second, time.Hour: waitLogInterval} {
 		synctest.Test(t, func(t *testing.T) {
 			begin := time.Now()

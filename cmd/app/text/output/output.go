@@ -11,7 +11,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -74,7 +74,7 @@ func printYAML(w io.Writer, value any) error {
 		return err
 	}
 	var plain yaml.Node
-	if err := yaml.Unmarshal([]byte(config.Printable(string(data))), &plain); err != nil {
+	if err := yaml.Unmarshal([]byte(human.Printable(string(data))), &plain); err != nil {
 		return err
 	}
 	blockStyle(&plain)
@@ -96,7 +96,7 @@ func blockStyle(n *yaml.Node) {
 	if len(n.Content) > 0 {
 		n.Style &^= yaml.FlowStyle
 	}
-	if n.Kind == yaml.ScalarNode && config.Printable(n.Value) == n.Value { // escapes need their quotes
+	if n.Kind == yaml.ScalarNode && human.Printable(n.Value) == n.Value { // escapes need their quotes
 		n.Style = 0
 	}
 	for _, child := range n.Content {
@@ -104,7 +104,7 @@ func blockStyle(n *yaml.Node) {
 	}
 }
 
-// Escape returns a writer that applies [config.Printable] to each line. Each Write must contain whole characters.
+// Escape returns a writer that applies [human.Printable] to each line. Each Write must contain whole characters.
 func Escape(w io.Writer) io.Writer { return escaper{w} }
 
 type escaper struct{ w io.Writer }
@@ -112,7 +112,7 @@ type escaper struct{ w io.Writer }
 func (e escaper) Write(p []byte) (int, error) {
 	lines := strings.Split(string(p), "\n")
 	for i, line := range lines {
-		lines[i] = config.Printable(line)
+		lines[i] = human.Printable(line)
 	}
 	if _, err := io.WriteString(e.w, strings.Join(lines, "\n")); err != nil {
 		return 0, err

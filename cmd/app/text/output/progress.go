@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 )
 
@@ -114,7 +113,7 @@ func (p *Progress) Update(t Task) {
 	case !p.terminal && (newDetail || due):
 		r.printed = now
 		parts := slices.DeleteFunc([]string{t.amount(), t.Detail}, func(s string) bool { return s == "" })
-		fmt.Fprintln(p.w, config.Printable(t.Name+": "+strings.Join(parts, "; ")))
+		fmt.Fprintln(p.w, human.Printable(t.Name+": "+strings.Join(parts, "; ")))
 	}
 }
 

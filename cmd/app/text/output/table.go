@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/text/human"
 )
 
 // Columns is the width that a default table must fit.
@@ -114,7 +114,7 @@ func (r Rows) fits(width int) bool {
 	for n, row := range append([][]string{r.Head}, r.Lines...) {
 		for i := 0; len(row) == len(r.Head) && i < len(row); i++ {
 			if n == 0 || i < len(row)-1 || !isProse(row[i]) {
-				widths[i] = max(widths[i], length(config.Printable(row[i])))
+				widths[i] = max(widths[i], length(human.Printable(row[i])))
 			}
 		}
 	}
@@ -136,22 +136,22 @@ func (r Rows) write(w io.Writer, width int) error {
 	widths := make(map[int]int)
 	for _, row := range append([][]string{r.Head}, r.Lines...) {
 		for i := range len(row) - 1 {
-			widths[i] = max(widths[i], length(config.Printable(row[i])))
+			widths[i] = max(widths[i], length(human.Printable(row[i])))
 		}
 	}
 	out := bufio.NewWriter(w)
 	pad := func(cells []string) (text string) {
 		for i, cell := range cells {
-			text += fmt.Sprintf("%-*s  ", widths[i], config.Printable(cell))
+			text += fmt.Sprintf("%-*s  ", widths[i], human.Printable(cell))
 		}
 		return text
 	}
 	if last := len(r.Head) - 1; last >= 0 {
-		fmt.Fprintln(out, strings.ToUpper(pad(r.Head[:last])+config.Printable(r.Head[last])))
+		fmt.Fprintln(out, strings.ToUpper(pad(r.Head[:last])+human.Printable(r.Head[last])))
 	}
 	for _, row := range r.Lines {
 		if last := len(row) - 1; last >= 0 {
-			fmt.Fprintln(out, wrap(pad(row[:last]), config.Printable(row[last]), width))
+			fmt.Fprintln(out, wrap(pad(row[:last]), human.Printable(row[last]), width))
 		}
 	}
 	return out.Flush()

@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/agnivade/levenshtein"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -37,21 +38,21 @@ func weakestValue(key string) string {
 }
 
 // misspeltProtection returns the protecting key that an unknown setting is close to, or "".
-func misspeltProtection(s Setting) string {
-	name := strings.TrimSuffix(s.Key, secretFileSuffix)
+func misspeltProtection(s config.Setting) string {
+	name := strings.TrimSuffix(s.Key, config.SecretFileSuffix)
 	names := []string{name}
-	for rest, more := strings.CutPrefix(name, listenerPrefix); more; { // the length of the listener's name is unknown
+	for rest, more := strings.CutPrefix(name, config.ListenerPrefix); more; { // the length of the listener's name is unknown
 		_, rest, more = strings.Cut(rest, ".")
 		names = append(names, rest)
 	}
-	candidates := append([]string{"zookeeper.connect"}, UnenforcedKeys()...)
-	for _, k := range Keys(roleBoth) {
+	candidates := append([]string{"zookeeper.connect"}, config.UnenforcedKeys()...)
+	for _, k := range config.Keys(config.RoleBoth) {
 		if protectingKey.MatchString(k.Name) {
 			candidates = append(candidates, k.Name)
 		}
 	}
 	for _, name := range names {
-		if key := closest(name, typoEditsMax, slices.Values(candidates)); key != "" {
+		if key := config.Closest(name, typoEditsMax, slices.Values(candidates)); key != "" {
 			return key
 		}
 		for _, key := range admissionKeys {
@@ -64,12 +65,12 @@ func misspeltProtection(s Setting) string {
 }
 
 // losesNothing reports whether the cluster is as protected without a misspelt setting of key as with it.
-func (l *containerLoader) losesNothing(key, value string) bool {
+func (l *loader) losesNothing(key, value string) bool {
 	if key == "listener.security.protocol.map" {
 		return strings.Contains(value, "PLAINTEXT") && !strings.Contains(value, "SSL") && !strings.Contains(value, "SASL")
 	}
 	current, given := l.settings[key]
-	if known, ok := KeyNamed(key); ok && !given && !strings.HasPrefix(key, "log.retention.") { // the unit may be another
+	if known, ok := config.KeyNamed(key); ok && !given && !strings.HasPrefix(key, "log.retention.") { // the unit may be another
 		current.Value = known.Default
 	}
 	return value != "" && (strings.EqualFold(value, weakestValue(key)) || value == current.Value)
@@ -77,24 +78,24 @@ func (l *containerLoader) losesNothing(key, value string) bool {
 
 // dropUnknown removes the settings that Kafka would ignore too, and lists them in a warning. Real files carry client keys, topic
 // keys and leftovers of other images. Unknown SKIFF_ variables stay, so that loadRoles rejects them.
-func (l *containerLoader) dropUnknown() error {
+func (l *loader) dropUnknown() error {
 	var unknown []string
-	var unneeded []Setting
+	var unneeded []config.Setting
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
 		s := l.settings[name]
 		switch {
 		case scriptKeys.MatchString(name):
 			unneeded = append(unneeded, s)
-		case knownInContainer(name) || knownInContainer(strings.TrimSuffix(name, secretFileSuffix)) || strings.HasPrefix(s.Source.Name, "SKIFF_"):
+		case knownInContainer(name) || knownInContainer(strings.TrimSuffix(name, config.SecretFileSuffix)) || strings.HasPrefix(s.Source.Name, "SKIFF_"):
 			continue
-		case s.Source.Kind == SourceFile && base64Line.MatchString(name): // it may be part of a private key, and must not be printed
+		case s.Source.Kind == config.SourceFile && config.Base64Line.MatchString(name): // it may be part of a private key, and must not be printed
 			continue
 		default:
-			if key := misspeltProtection(s); key != "" && !l.losesNothing(key, s.Value) && !strings.EqualFold(l.value(unenforced), "accept") {
+			if key := misspeltProtection(s); key != "" && !l.losesNothing(key, s.Value) && !strings.EqualFold(l.value(config.UnenforcedKey), "accept") {
 				return exit.Usage("did you mean "+key+"? Correct or remove it",
 					"configuration: unknown key %q (%s) is close to a key that protects the cluster", name, s.Source)
 			}
-			unknown = append(unknown, formatSettings([]Setting{s})+suggestion(name))
+			unknown = append(unknown, config.FormatSettings([]config.Setting{s})+suggestion(name))
 		}
 		delete(l.settings, name)
 	}
@@ -102,13 +103,13 @@ func (l *containerLoader) dropUnknown() error {
 		l.warn("these settings are ignored because they match no config key: " + strings.Join(unknown, ", "))
 	}
 	if unneeded != nil {
-		l.warn("these variables are ignored because no listener needs them: " + formatSettings(unneeded))
+		l.warn("these variables are ignored because no listener needs them: " + config.FormatSettings(unneeded))
 	}
 	return nil
 }
 
 func suggestion(name string) string {
-	if key := nearest(roleBoth, name); key != "" {
+	if key := config.NearestKey(config.RoleBoth, name); key != "" {
 		return fmt.Sprintf(" (did you mean %s?)", key)
 	}
 	return ""

@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -33,7 +34,7 @@ var fallbackFiles = []string{
 // startScripts are the directories with the steps of another image's default command.
 var startScripts = []string{"/etc/kafka/docker", "/etc/confluent/docker", "/opt/bitnami/scripts"}
 
-func (l *containerLoader) readMounts() error {
+func (l *loader) readMounts() error {
 	mounts, err := os.ReadFile(filepath.Join(l.root, "proc/self/mounts"))
 	if err != nil {
 		return exit.Failed("outside a Linux container, use `skiff up`", "list the volumes: %v", err)
@@ -61,7 +62,7 @@ func (e environment) hasRoleVariable() bool {
 // readMountedFile reads the first server.properties. Container engines create an empty directory for a mistyped host path, and the
 // defaults would then start a new, empty cluster (KAFKA-17953). So a mount without the file is an error, unless variables
 // describe the node.
-func (l *containerLoader) readMountedFile() error {
+func (l *loader) readMountedFile() error {
 	var paths []string
 	for _, dir := range configDirectories {
 		path := dir + "/server.properties"
@@ -92,7 +93,7 @@ func (l *containerLoader) readMountedFile() error {
 
 // readFallbackFile reads a file that the user has put in the place of one of the image, unless the node has another
 // configuration. The defaults would drop the security settings of that file.
-func (l *containerLoader) readFallbackFile(hasFile bool) error {
+func (l *loader) readFallbackFile(hasFile bool) error {
 	started, _ := l.environ.lookup(StartFileVariable)
 	if started != "" && started != GeneratedFile {
 		return nil // the command has named its file
@@ -114,19 +115,19 @@ func (l *containerLoader) readFallbackFile(hasFile bool) error {
 }
 
 // isReplaced reports whether something other than the image's own file is at path.
-func (l *containerLoader) isReplaced(path string) bool {
-	content, err := readBounded(filepath.Join(l.root, path))
+func (l *loader) isReplaced(path string) bool {
+	content, err := config.ReadBounded(filepath.Join(l.root, path))
 	return !errors.Is(err, fs.ErrNotExist) && !bytes.Contains(content, []byte(ImageMark))
 }
 
-func (l *containerLoader) warnIfReplaced(path, reason string) {
+func (l *loader) warnIfReplaced(path, reason string) {
 	if l.isReplaced(path) {
 		l.warn(path + " is ignored, because " + reason)
 	}
 }
 
-func (l *containerLoader) putFile(path string) error {
-	settings, err := readFile(filepath.Join(l.root, path))
+func (l *loader) putFile(path string) error {
+	settings, err := config.ReadFile(filepath.Join(l.root, path))
 	for _, s := range settings {
 		l.put(s)
 	}

@@ -1,4 +1,6 @@
-package config
+// Package env turns the environment of a container into the configuration of its nodes. It reads the variables and
+// files that the images of Apache, Confluent and Bitnami accept. Package config then validates the result.
+package env
 
 import (
 	"crypto/sha256"
@@ -11,11 +13,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
-
-// CombinedVariable is set in the environment of the processes of a container that runs both roles.
-const CombinedVariable = "SKIFF_COMBINED"
 
 // InitScriptVariable is set in the environment of a script of [Container.InitScripts]. Such a script may start a server itself.
 const InitScriptVariable = "IN_SKIFF_INIT_SCRIPT"
@@ -23,8 +23,8 @@ const InitScriptVariable = "IN_SKIFF_INIT_SCRIPT"
 // Container is the configuration of the container image: a quorum node, a broker, or both.
 type Container struct {
 	// Quorum and Broker are nil if process.roles does not include the role.
-	Quorum *Quorum
-	Broker *Broker
+	Quorum *config.Quorum
+	Broker *config.Broker
 	// Voters maps node ids to addresses. It is empty if the configuration names only bootstrap servers.
 	Voters map[int32]string
 	// ClusterID is the required cluster id. If it is empty, a new cluster gets a random one.
@@ -40,8 +40,8 @@ type Container struct {
 }
 
 // Nodes returns the configuration of each process, the quorum node first.
-func (c *Container) Nodes() []Node {
-	var nodes []Node
+func (c *Container) Nodes() []config.Node {
+	var nodes []config.Node
 	if c.Quorum != nil {
 		nodes = append(nodes, c.Quorum.Node)
 	}
@@ -51,21 +51,21 @@ func (c *Container) Nodes() []Node {
 	return nodes
 }
 
-// containerLoader merges the sources of a container into one setting per key.
-type containerLoader struct {
+// loader merges the sources of a container into one setting per key.
+type loader struct {
 	root     string
 	environ  environment
 	mounts   []string // mount points
-	roles    Role
-	settings map[string]Setting
+	roles    config.Role
+	settings map[string]config.Setting
 	result   Container
 }
 
-// LoadContainer reads the variables and files that the images of Apache, Confluent and Bitnami accept, and fills in defaults for a
+// Load reads the variables and files that the images of Apache, Confluent and Bitnami accept, and fills in defaults for a
 // single node (docs/internals/design/tools.md#image). It looks for mounted files and volumes below root, which is "/"
 // except in tests. The error is an [*exit.Error].
-func LoadContainer(root string, environ []string) (*Container, error) {
-	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
+func Load(root string, environ []string) (*Container, error) {
+	l := &loader{root: root, environ: environ, settings: make(map[string]config.Setting)}
 	err := untilError(
 		l.readMounts, l.readMountedFile, l.readVariables, l.resolvePlaceholders, l.resolveZooKeeper, l.resolveRoles, l.resolveClusterID,
 		l.resolveDirectories, l.applyFormat, l.resolveAddresses, l.resolveInitScripts, l.resolveCertificates, l.resolveQuorumPort,
@@ -87,15 +87,15 @@ func untilError(steps ...func() error) error {
 	return nil
 }
 
-// LoadRunningContainer is LoadContainer for a health check or another command inside a container. It uses the variables of the
+// LoadRunning is Load for a health check or another command inside a container. It uses the variables of the
 // running `skiff container`, because a start command may have set more than the engine did. Without that process it uses environ.
-func LoadRunningContainer(root string, environ []string) (*Container, error) {
+func LoadRunning(root string, environ []string) (*Container, error) {
 	for _, process := range ownProcesses(root, supervisorCommand) {
 		if variables, err := os.ReadFile(filepath.Join(process, "environ")); err == nil {
-			return LoadContainer(root, strings.Split(string(variables), "\x00"))
+			return Load(root, strings.Split(string(variables), "\x00"))
 		}
 	}
-	return LoadContainer(root, environ)
+	return Load(root, environ)
 }
 
 // ExpectsNode reports whether a container runs a node or is about to start one. Compose files also use a Kafka image for
@@ -123,19 +123,19 @@ func ownProcesses(root string, command *regexp.Regexp) []string {
 }
 
 // put overrides earlier settings of the same key.
-func (l *containerLoader) put(s Setting) {
-	if key, ok := KeyNamed(s.Key); ok {
+func (l *loader) put(s config.Setting) {
+	if key, ok := config.KeyNamed(s.Key); ok {
 		s.Key = key.Name
-		delete(l.settings, key.Name+secretFileSuffix)
+		delete(l.settings, key.Name+config.SecretFileSuffix)
 	}
-	if strings.HasPrefix(s.Key, listenerPrefix) {
-		s.Key = foldKey(s.Key)
+	if strings.HasPrefix(s.Key, config.ListenerPrefix) {
+		s.Key = config.FoldKey(s.Key)
 	}
 	l.settings[s.Key] = s
 }
 
 // take removes a setting that only the container applies, and returns its value.
-func (l *containerLoader) take(key string) string {
+func (l *loader) take(key string) string {
 	defer delete(l.settings, key)
 	return l.value(key)
 }
@@ -160,43 +160,43 @@ func (e environment) forBitnami() bool {
 	})
 }
 
-func (l *containerLoader) value(key string) string { return l.settings[key].Value }
+func (l *loader) value(key string) string { return l.settings[key].Value }
 
 // set changes the value of a key but keeps its source, so that errors still name the user's variable.
-func (l *containerLoader) set(key, value string) {
+func (l *loader) set(key, value string) {
 	s, ok := l.settings[key]
 	if !ok {
-		s = Setting{Key: key, Source: Source{Kind: SourceImage}}
+		s = config.Setting{Key: key, Source: config.Source{Kind: config.SourceImage}}
 	}
 	s.Value = value
 	l.settings[key] = s
 }
 
-func (l *containerLoader) setDefault(key, value string) {
+func (l *loader) setDefault(key, value string) {
 	if l.value(key) == "" {
 		l.set(key, value)
 	}
 }
 
-func (l *containerLoader) warn(warning string) {
+func (l *loader) warn(warning string) {
 	if !slices.Contains(l.result.Warnings, warning) {
 		l.result.Warnings = append(l.result.Warnings, warning)
 	}
 }
 
-func (l *containerLoader) invalid(key, reason, fix string) error {
+func (l *loader) invalid(key, reason, fix string) error {
 	return exit.Usage(fix, "configuration: %s = %q (%s): %s", key, l.value(key), l.settings[key].Source, reason)
 }
 
-func (l *containerLoader) resolveRoles() error {
+func (l *loader) resolveRoles() error {
 	l.setDefault("node.id", "1")
 	l.setDefault("process.roles", "broker,controller")
-	for _, name := range splitList(l.value("process.roles")) {
+	for _, name := range config.SplitList(l.value("process.roles")) {
 		switch name {
 		case "broker":
-			l.roles |= RoleBroker
+			l.roles |= config.RoleBroker
 		case "controller":
-			l.roles |= RoleQuorum
+			l.roles |= config.RoleQuorum
 		default:
 			return l.invalid("process.roles", "unknown role "+name, "use broker, controller or broker,controller")
 		}
@@ -204,7 +204,7 @@ func (l *containerLoader) resolveRoles() error {
 	if l.roles == 0 {
 		return l.invalid("process.roles", "the list is empty", "use broker, controller or broker,controller")
 	}
-	if l.roles == roleBoth && l.value("admin.listeners") != "" && len(splitList(l.value("admin.listeners"))) != 2 {
+	if l.roles == config.RoleBoth && l.value("admin.listeners") != "" && len(config.SplitList(l.value("admin.listeners"))) != 2 {
 		return l.invalid("admin.listeners", "two roles need two addresses", "list the quorum node's address, then the broker's, for example :9644,:9645")
 	}
 	return nil
@@ -212,7 +212,7 @@ func (l *containerLoader) resolveRoles() error {
 
 // resolveClusterID accepts any text, as Kafka does. Skiff's ids have 16 bytes, so other texts are hashed. The last character of
 // an id may have unused bits set, as in Bitnami's example abcdefghijklmnopqrstuv.
-func (l *containerLoader) resolveClusterID() error {
+func (l *loader) resolveClusterID() error {
 	id := l.take("cluster.id")
 	if id == "" {
 		return nil
@@ -228,14 +228,14 @@ func (l *containerLoader) resolveClusterID() error {
 	return nil
 }
 
-func (l *containerLoader) loadRoles() (err error) {
-	if l.roles&RoleBroker != 0 {
-		if l.result.Broker, err = LoadBroker(l.input(RoleBroker)); err != nil {
+func (l *loader) loadRoles() (err error) {
+	if l.roles&config.RoleBroker != 0 {
+		if l.result.Broker, err = config.LoadBroker(l.input(config.RoleBroker)); err != nil {
 			return err
 		}
 	}
-	if l.roles&RoleQuorum != 0 {
-		if l.result.Quorum, err = LoadQuorum(l.input(RoleQuorum)); err != nil {
+	if l.roles&config.RoleQuorum != 0 {
+		if l.result.Quorum, err = config.LoadQuorum(l.input(config.RoleQuorum)); err != nil {
 			return err
 		}
 		// Compose files for Kafka's images must work unchanged, so the node starts with a warning instead of an error.
@@ -256,39 +256,27 @@ func (l *containerLoader) loadRoles() (err error) {
 }
 
 // input returns the settings of one of the container's processes.
-func (l *containerLoader) input(role Role) Input {
-	var in Input
-	if l.roles == roleBoth {
-		in.Env = []string{CombinedVariable + "=1"}
+func (l *loader) input(role config.Role) config.Input {
+	var in config.Input
+	if l.roles == config.RoleBoth {
+		in.Env = []string{config.CombinedVariable + "=1"}
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
 		s := l.settings[name]
-		if key, ok := lookupKey(strings.TrimSuffix(name, secretFileSuffix)); ok && l.roles == roleBoth && !key.UsedBy(role) {
+		if key, ok := config.LookupKey(strings.TrimSuffix(name, config.SecretFileSuffix)); ok && l.roles == config.RoleBoth && !key.UsedBy(role) {
 			continue // used by the other process
 		}
 		switch name {
 		case "process.roles":
-			s.Value = role.kafkaRole()
+			s.Value = role.KafkaRole()
 		case "log.dirs", "metadata.log.dir", "cordoned.log.dirs":
 			s.Value = roleDirectories(s.Value, role)
 		case "admin.listeners":
-			if both := splitList(s.Value); l.roles == roleBoth && len(both) == 2 {
-				s.Value = map[Role]string{RoleQuorum: both[0], RoleBroker: both[1]}[role]
+			if both := config.SplitList(s.Value); l.roles == config.RoleBoth && len(both) == 2 {
+				s.Value = map[config.Role]string{config.RoleQuorum: both[0], config.RoleBroker: both[1]}[role]
 			}
 		}
 		in.Flags = append(in.Flags, s)
 	}
 	return in
-}
-
-// Environ returns SKIFF_* variables that give a child process the same configuration. Unlike command-line flags, they do not
-// show secrets to other users.
-func (v *Values) Environ() []string {
-	var environ []string
-	for _, value := range v.All() {
-		if value.Source.Kind != SourceDefault {
-			environ = append(environ, "SKIFF_"+envName(value.Key.Name)+"="+value.Text)
-		}
-	}
-	return environ
 }

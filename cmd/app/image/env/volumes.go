@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -29,7 +30,7 @@ func pathExists(elem ...string) bool {
 }
 
 // defaultDirectory returns the default of log.dirs.
-func (l *containerLoader) defaultDirectory() string {
+func (l *loader) defaultDirectory() string {
 	// Existing data comes first, so that mounting another volume never hides it.
 	for _, dir := range slices.Concat(dataDirectories, temporaryDirectories) {
 		if l.hasData(dir) {
@@ -56,7 +57,7 @@ func (l *containerLoader) defaultDirectory() string {
 }
 
 // resolveDirectories chooses the default data directory and checks all data directories.
-func (l *containerLoader) resolveDirectories() error {
+func (l *loader) resolveDirectories() error {
 	// A path that only another image makes writable is no volume, so it holds no data that the replacement could hide.
 	if dir := l.value("log.dirs"); dir != "" && !strings.Contains(dir, ",") && !l.onVolume(dir) && !pathExists(l.root, dir) && !writable(filepath.Join(l.root, dir)) {
 		l.warn(fmt.Sprintf("log.dirs = %s (%s) is not on a volume and cannot be created, so %s is used", dir, l.settings["log.dirs"].Source, l.defaultDirectory()))
@@ -66,7 +67,7 @@ func (l *containerLoader) resolveDirectories() error {
 		l.set("log.dirs", l.defaultDirectory())
 	}
 
-	for _, dir := range splitList(l.value("log.dirs") + "," + l.value("metadata.log.dir")) {
+	for _, dir := range config.SplitList(l.value("log.dirs") + "," + l.value("metadata.log.dir")) {
 		if pathExists(l.root, dir, "meta.properties") {
 			return &exit.Error{
 				Code: exit.CodeRefused, Cause: dir + " contains data of Apache Kafka, which Skiff cannot read; nothing was changed",
@@ -82,26 +83,26 @@ func (l *containerLoader) resolveDirectories() error {
 
 // resolveInitScripts finds the scripts that Bitnami's image runs before the first start of a node. The other images ignore that
 // directory, and a script that waits for the broker there would block the start.
-func (l *containerLoader) resolveInitScripts() error {
+func (l *loader) resolveInitScripts() error {
 	scripts, _ := filepath.Glob(filepath.Join(l.root, "docker-entrypoint-initdb.d/*.sh")) // the pattern is valid
 	_, nested := l.environ.lookup(InitScriptVariable)
 	switch {
 	case scripts == nil || nested:
 	case !l.environ.forBitnami():
 		l.warn("the scripts in /docker-entrypoint-initdb.d are not run, because no KAFKA_CFG_ variable is set; run them in a second container")
-	case !slices.ContainsFunc(splitList(l.value("log.dirs")), l.hasData):
+	case !slices.ContainsFunc(config.SplitList(l.value("log.dirs")), l.hasData):
 		l.result.InitScripts = scripts
 	}
 	return nil
 }
 
 // hasData reports whether a node has started with dir as a data directory.
-func (l *containerLoader) hasData(dir string) bool {
-	return pathExists(l.root, roleDirectories(dir, RoleQuorum)) || pathExists(l.root, roleDirectories(dir, RoleBroker))
+func (l *loader) hasData(dir string) bool {
+	return pathExists(l.root, roleDirectories(dir, config.RoleQuorum)) || pathExists(l.root, roleDirectories(dir, config.RoleBroker))
 }
 
 // onVolume reports whether dir is on a mount other than the root file system.
-func (l *containerLoader) onVolume(dir string) bool {
+func (l *loader) onVolume(dir string) bool {
 	return slices.ContainsFunc(l.mounts, func(point string) bool { return strings.HasPrefix(filepath.Clean(dir)+"/", point+"/") })
 }
 
@@ -115,11 +116,11 @@ func writable(dir string) bool {
 }
 
 // roleDirectories appends /quorum or /broker to each directory of a list, so that both processes can share a volume.
-func roleDirectories(list string, role Role) string {
-	dirs := splitList(list)
+func roleDirectories(list string, role config.Role) string {
+	dirs := config.SplitList(list)
 	for i, dir := range dirs {
 		if dir != "*" {
-			dirs[i] = filepath.Join(dir, map[Role]string{RoleQuorum: "quorum", RoleBroker: "broker"}[role])
+			dirs[i] = filepath.Join(dir, map[config.Role]string{config.RoleQuorum: "quorum", config.RoleBroker: "broker"}[role])
 		}
 	}
 	return strings.Join(dirs, ",")

@@ -1,27 +1,11 @@
-package config
+package human
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/skiffmq/skiff/internal/exit"
 )
-
-// Report prints err on one line, followed by its fix if it has one. It returns the exit code.
-func Report(w io.Writer, program string, err error) int {
-	if err == nil {
-		return exit.CodeOK
-	}
-	fmt.Fprintf(w, "%s: %s\n", program, Printable(strings.ReplaceAll(err.Error(), "\n", "; ")))
-	if stop, ok := errors.AsType[*exit.Error](err); ok && stop.Fix != "" {
-		fmt.Fprintf(w, "fix: %s\n", Printable(stop.Fix))
-	}
-	return exit.CodeOf(err)
-}
 
 // Printable replaces control characters with \uXXXX escapes and invalid UTF-8 with U+FFFD. Clients choose names such
 // as group ids and client ids. Printed as they are, these could send escape sequences to the operator's terminal,

@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"cmp"
@@ -13,7 +13,7 @@ const singleBrokerVariable = "SKIFF_SINGLE_BROKER"
 
 // resolveZooKeeper rejects zookeeper.connect unless another setting says which nodes form the cluster. If the key were just
 // ignored, three brokers that shared a ZooKeeper would silently start three separate clusters.
-func (l *containerLoader) resolveZooKeeper() error {
+func (l *loader) resolveZooKeeper() error {
 	if l.value("zookeeper.connect") == "" {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"cmp"
@@ -9,12 +9,13 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/principal"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // bitnamiFile returns the path of a file in one of Bitnami's configuration directories, or "" if it is in neither.
-func (l *containerLoader) bitnamiFile(name string) string {
+func (l *loader) bitnamiFile(name string) string {
 	for _, dir := range []string{"/bitnami/kafka/config", "/opt/bitnami/kafka/config"} {
 		if pathExists(l.root, dir, name) {
 			return filepath.Join(l.root, dir, name)
@@ -24,20 +25,20 @@ func (l *containerLoader) bitnamiFile(name string) string {
 }
 
 // resolveCertificates translates Bitnami's certificate directory and its KAFKA_TLS_* variables.
-func (l *containerLoader) resolveCertificates() error {
-	listeners := append(l.listeners("listeners"), Listener{Name: l.quorumListener()})
-	listeners = slices.DeleteFunc(listeners, func(each Listener) bool { return !strings.HasSuffix(l.protocol(each.Name), "SSL") })
+func (l *loader) resolveCertificates() error {
+	listeners := append(l.listeners("listeners"), config.Listener{Name: l.quorumListener()})
+	listeners = slices.DeleteFunc(listeners, func(each config.Listener) bool { return !strings.HasSuffix(l.protocol(each.Name), "SSL") })
 	if len(listeners) == 0 && !strings.EqualFold(l.value("tls.client.auth"), "required") {
 		return nil
 	}
 	rename := func(from, to string) {
 		if s, ok := l.settings[from]; ok && l.take(from) != "" && l.value(to) == "" {
-			l.put(Setting{Key: to, Value: s.Value, Source: s.Source})
+			l.put(config.Setting{Key: to, Value: s.Value, Source: s.Source})
 		}
 	}
 	rename("tls.client.auth", "ssl.client.auth")
 	for _, listener := range listeners {
-		rename(foldKey("tls."+listener.Name+".client.auth"), foldKey(scopedKey(listener.Name, "ssl.client.auth")))
+		rename(config.FoldKey("tls."+listener.Name+".client.auth"), config.FoldKey(config.ScopedKey(listener.Name, "ssl.client.auth")))
 	}
 	for name := range l.settings {
 		if scriptKeys.MatchString(name) && strings.HasSuffix(name, ".client.auth") && !strings.EqualFold(l.value(name), "none") {
@@ -71,10 +72,10 @@ func (l *containerLoader) resolveCertificates() error {
 
 // resolveQuorumPort handles a protection that the quorum port cannot give. If only this container uses the port, loopback
 // protects it instead.
-func (l *containerLoader) resolveQuorumPort() error {
+func (l *loader) resolveQuorumPort() error {
 	const mapKey = "listener.security.protocol.map"
 	name := l.quorumListener()
-	alone := l.roles == roleBoth && len(l.result.Voters) == 1 && l.value("controller.tls") == ""
+	alone := l.roles == config.RoleBoth && len(l.result.Voters) == 1 && l.value("controller.tls") == ""
 	var reason string
 	switch protocol := l.protocol(name); {
 	case strings.HasPrefix(protocol, "SASL_") && !alone:
@@ -89,11 +90,11 @@ func (l *containerLoader) resolveQuorumPort() error {
 		return nil
 	}
 	listeners := l.listeners("listeners")
-	own := &listeners[slices.IndexFunc(listeners, func(each Listener) bool { return each.Name == name })]
+	own := &listeners[slices.IndexFunc(listeners, func(each config.Listener) bool { return each.Name == name })]
 	own.Host = "127.0.0.1"
 	l.setListeners("listeners", listeners)
 	if advertised := l.listeners("advertised.listeners"); advertised != nil {
-		l.setListeners("advertised.listeners", slices.DeleteFunc(advertised, func(each Listener) bool { return each.Name == name }))
+		l.setListeners("advertised.listeners", slices.DeleteFunc(advertised, func(each config.Listener) bool { return each.Name == name }))
 	}
 	for id := range l.result.Voters {
 		l.result.Voters[id] = own.Address()
@@ -101,15 +102,15 @@ func (l *containerLoader) resolveQuorumPort() error {
 	}
 	l.set("controller.quorum.bootstrap.servers", own.Address())
 	l.set(mapKey, l.value(mapKey)+","+name+":PLAINTEXT") // the last entry wins
-	maps.DeleteFunc(l.settings, func(key string, _ Setting) bool { return l.scopeOf(key) == name })
+	maps.DeleteFunc(l.settings, func(key string, _ config.Setting) bool { return l.scopeOf(key) == name })
 	l.warn(fmt.Sprintf("the quorum port listens only on %s and without authentication, because %s; other containers cannot join this cluster", own.Address(), reason))
 	return nil
 }
 
 // scopeOf returns the listener that a key applies to, or "". The longest name counts, because CONTROLLER is a prefix of CONTROLLER_2.
-func (l *containerLoader) scopeOf(key string) (scope string) {
+func (l *loader) scopeOf(key string) (scope string) {
 	for _, listener := range l.listeners("listeners") {
-		if strings.HasPrefix(key, foldKey(scopedKey(listener.Name, ""))) && len(listener.Name) > len(scope) {
+		if strings.HasPrefix(key, config.FoldKey(config.ScopedKey(listener.Name, ""))) && len(listener.Name) > len(scope) {
 			scope = listener.Name
 		}
 	}
@@ -118,10 +119,10 @@ func (l *containerLoader) scopeOf(key string) (scope string) {
 
 // certificateProblem returns why the quorum would refuse the keystore of this node, or "". Kafka accepts every certificate of
 // a trusted CA, but Skiff requires a node's name or a super user. Other errors are left to the start of the node.
-func (l *containerLoader) certificateProblem() string {
-	in := l.input(RoleQuorum)
-	in.Flags = slices.DeleteFunc(in.Flags, func(s Setting) bool { _, known := lookupKey(s.Key); return !known })
-	q, err := LoadQuorum(in)
+func (l *loader) certificateProblem() string {
+	in := l.input(config.RoleQuorum)
+	in.Flags = slices.DeleteFunc(in.Flags, func(s config.Setting) bool { _, known := config.LookupKey(s.Key); return !known })
+	q, err := config.LoadQuorum(in)
 	if err != nil {
 		return ""
 	}

@@ -1,10 +1,12 @@
-package config
+package env
 
 import (
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 )
 
 // minimums are Skiff's smallest values for keys that Kafka 3 or 4 accepts below them. Test setups lower these keys to save disk
@@ -21,7 +23,7 @@ var minimums = []struct {
 const neverMs = "3153600000000"
 
 // adaptValues replaces values that Kafka accepts and the daemons reject by the closest ones that are as safe.
-func (l *containerLoader) adaptValues() error {
+func (l *loader) adaptValues() error {
 	number := func(key string) (int, bool) {
 		n, err := strconv.Atoi(l.value(key))
 		return n, err == nil
@@ -38,18 +40,18 @@ func (l *containerLoader) adaptValues() error {
 	}
 	// Kafka has no such keys, so a KAFKA_ variable with another value was meant for another program.
 	for _, key := range []string{"log.level", "log.format"} {
-		known, _ := KeyNamed(key)
+		known, _ := config.KeyNamed(key)
 		if s, ok := l.settings[key]; ok && strings.HasPrefix(s.Source.Name, "KAFKA_") && !known.Accepts(s.Value) {
 			drop(key, "it is not "+known.Want())
 		}
 	}
 	// "requested" admits clients without a certificate too, so it protects nothing. "required" stays an error.
-	hasTLS := slices.ContainsFunc(l.listeners("listeners"), func(each Listener) bool { return strings.HasSuffix(l.protocol(each.Name), "SSL") })
+	hasTLS := slices.ContainsFunc(l.listeners("listeners"), func(each config.Listener) bool { return strings.HasSuffix(l.protocol(each.Name), "SSL") })
 	if !hasTLS && strings.EqualFold(l.value("ssl.client.auth"), "requested") {
 		drop("ssl.client.auth", "no listener has TLS")
 	}
 	if strings.EqualFold(l.value("log.cleaner.enable"), "false") {
-		l.put(Setting{Key: "log.cleaner.backoff.ms", Value: neverMs, Source: l.settings["log.cleaner.enable"].Source})
+		l.put(config.Setting{Key: "log.cleaner.backoff.ms", Value: neverMs, Source: l.settings["log.cleaner.enable"].Source})
 		delete(l.settings, "log.cleaner.enable")
 	}
 	return nil

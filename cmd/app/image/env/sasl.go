@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 )
@@ -23,23 +24,8 @@ const initialUsersVariable = "SKIFF_INITIAL_USERS"
 
 var scramMechanisms = map[string]fsm.ScramMechanism{sasl.ScramSHA256: fsm.ScramSHA256, sasl.ScramSHA512: fsm.ScramSHA512}
 
-// jaasOption matches the JVM option that names a JAAS file.
-var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config=+["']?(?:file:)?([^\s"']+)["']?`)
-
 // systemProperty matches what Java replaces in the values of a JAAS file.
 var systemProperty = regexp.MustCompile(`\$\{[^}]+\}`)
-
-// jaasFile returns the JAAS file that a variable with JVM options names, or "".
-func jaasFile(environ []string) string {
-	for _, name := range []string{"_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS", "KAFKA_JMX_OPTS", "JAVA_TOOL_OPTIONS"} {
-		for _, entry := range environ {
-			if match := jaasOption.FindStringSubmatch(entry); match != nil && strings.HasPrefix(entry, name+"=") {
-				return match[1]
-			}
-		}
-	}
-	return ""
-}
 
 // credentials are the users that a container gets in other ways than Kafka's keys.
 type credentials struct {
@@ -52,22 +38,22 @@ type credentials struct {
 }
 
 // resolveSASL gives each mechanism of each SASL listener a value of sasl.jaas.config, unless it has one.
-func (l *containerLoader) resolveSASL() error {
+func (l *loader) resolveSASL() error {
 	users, _ := l.environ.lookup(initialUsersVariable)
 	if err := l.addUsers(initialUsersVariable, users); err != nil {
 		return err
 	}
-	listeners := slices.DeleteFunc(l.listeners("listeners"), func(each Listener) bool {
+	listeners := slices.DeleteFunc(l.listeners("listeners"), func(each config.Listener) bool {
 		return !slices.Contains([]string{"SASL_PLAINTEXT", "SASL_SSL"}, l.protocol(each.Name))
 	})
-	if len(listeners) == 0 || l.roles&RoleBroker == 0 {
+	if len(listeners) == 0 || l.roles&config.RoleBroker == 0 {
 		return nil
 	}
 	var c credentials
 	if err := l.readBitnamiUsers(&c); err != nil {
 		return err
 	}
-	if c.path = cmp.Or(jaasFile(l.environ), l.bitnamiFile("kafka_jaas.conf")); c.clients != nil || l.bitnamiFile("kafka_jaas.conf") != "" {
+	if c.path = cmp.Or(config.JAASFile(l.environ), l.bitnamiFile("kafka_jaas.conf")); c.clients != nil || l.bitnamiFile("kafka_jaas.conf") != "" {
 		l.setDefault("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512") // Bitnami's default
 	}
 	if err := l.resolveMissingUsers(&c, listeners); err != nil {
@@ -90,25 +76,25 @@ func (l *containerLoader) resolveSASL() error {
 
 // dropUnusableMechanisms removes PLAIN without users and OAUTHBEARER without signing keys from a listener that has other
 // mechanisms. Files enable all mechanisms and configure one. That admits fewer clients, never more.
-func (l *containerLoader) dropUnusableMechanisms(listener string) {
+func (l *loader) dropUnusableMechanisms(listener string) {
 	all := l.mechanisms(listener)
 	usable := slices.DeleteFunc(slices.Clone(all), func(mechanism string) bool {
 		const keys = "sasl.oauthbearer.jwks.endpoint.url"
 		if mechanism == sasl.OAuthBearer {
 			return !slices.ContainsFunc(slices.Collect(maps.Keys(l.settings)), func(key string) bool { return strings.HasSuffix(key, keys) })
 		}
-		login, err := sasl.ParseJAAS(l.value(foldKey(scopedKey(listener+"."+mechanism, jaasKey))))
+		login, err := sasl.ParseJAAS(l.value(config.FoldKey(config.ScopedKey(listener+"."+mechanism, config.JAASKey))))
 		return mechanism == sasl.Plain && err == nil && len(login.Passwords()) == 0
 	})
 	if len(usable) > 0 && len(usable) < len(all) {
-		l.set(foldKey(scopedKey(listener, "sasl.enabled.mechanisms")), strings.Join(usable, ","))
+		l.set(config.FoldKey(config.ScopedKey(listener, "sasl.enabled.mechanisms")), strings.Join(usable, ","))
 		l.warn("listener " + listener + " offers only " + strings.Join(usable, ", ") + ", because PLAIN needs users and OAUTHBEARER needs signing keys")
 	}
 }
 
 // resolveMissingUsers handles listeners that rely on Bitnami's default user. They get SCRAM, which admits no client until a user
 // is created. The other listeners work.
-func (l *containerLoader) resolveMissingUsers(c *credentials, listeners []Listener) error {
+func (l *loader) resolveMissingUsers(c *credentials, listeners []config.Listener) error {
 	if !l.environ.forBitnami() || c.path != "" || c.clients != nil || l.value("sasl.kerberos.service.name") != "" {
 		return nil
 	}
@@ -120,19 +106,19 @@ func (l *containerLoader) resolveMissingUsers(c *credentials, listeners []Listen
 		if listener.Name == l.interBrokerListener() {
 			return exit.Usage(fix, "configuration: brokers cannot log in to listener %s, because Bitnami's default password does not apply", listener.Name)
 		}
-		l.set(foldKey(scopedKey(listener.Name, "sasl.enabled.mechanisms")), sasl.ScramSHA256+","+sasl.ScramSHA512)
+		l.set(config.FoldKey(config.ScopedKey(listener.Name, "sasl.enabled.mechanisms")), sasl.ScramSHA256+","+sasl.ScramSHA512)
 		l.warn("listener " + listener.Name + " admits only SCRAM users that you create, because Bitnami's default password does not apply; " + fix)
 	}
 	return nil
 }
 
 // mechanisms returns the SASL mechanisms of a listener. It removes GSSAPI, Kafka's default, from a list that has others too.
-func (l *containerLoader) mechanisms(listener string) []string {
-	key := foldKey(scopedKey(listener, "sasl.enabled.mechanisms"))
+func (l *loader) mechanisms(listener string) []string {
+	key := config.FoldKey(config.ScopedKey(listener, "sasl.enabled.mechanisms"))
 	if l.value(key) == "" {
 		key = "sasl.enabled.mechanisms"
 	}
-	list := splitList(strings.ToUpper(l.value(key)))
+	list := config.SplitList(strings.ToUpper(l.value(key)))
 	if at := slices.Index(list, "GSSAPI"); at >= 0 && len(list) > 1 {
 		list = slices.Delete(list, at, at+1)
 		l.set(key, strings.Join(list, ","))
@@ -142,7 +128,7 @@ func (l *containerLoader) mechanisms(listener string) []string {
 }
 
 // resolveLogin configures one mechanism of one listener. As in Kafka, the key wins over the JAAS file.
-func (l *containerLoader) resolveLogin(c *credentials, listener, mechanism string) error {
+func (l *loader) resolveLogin(c *credentials, listener, mechanism string) error {
 	// Like Bitnami's image, this gives the brokers' own user no access to the other listeners through PLAIN.
 	users := maps.Clone(c.clients)
 	interBroker := c.broker != "" && listener == l.interBrokerListener()
@@ -152,12 +138,12 @@ func (l *containerLoader) resolveLogin(c *credentials, listener, mechanism strin
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		l.addUser(mechanism, name, users[name])
 	}
-	key := foldKey(scopedKey(listener+"."+mechanism, jaasKey))
-	if l.value(key) != "" || l.value(key+secretFileSuffix) != "" || sasl.LoginModule(mechanism) == "" {
+	key := config.FoldKey(config.ScopedKey(listener+"."+mechanism, config.JAASKey))
+	if l.value(key) != "" || l.value(key+config.SecretFileSuffix) != "" || sasl.LoginModule(mechanism) == "" {
 		return nil
 	}
 	login := sasl.JAAS{Module: sasl.LoginModule(mechanism), Options: map[string]string{}}
-	source := Source{Kind: SourceImage}
+	source := config.Source{Kind: config.SourceImage}
 	if c.path != "" {
 		if err := c.fillFromFile(login, listener); err != nil {
 			return err
@@ -165,7 +151,7 @@ func (l *containerLoader) resolveLogin(c *credentials, listener, mechanism strin
 		if mechanism == sasl.Plain && len(users) > 0 {
 			l.warn("KAFKA_CLIENT_USERS has no effect on PLAIN, because its users come from " + c.path)
 		}
-		source = Source{Kind: SourceFile, Name: c.path, Line: 1}
+		source = config.Source{Kind: config.SourceFile, Name: c.path, Line: 1}
 	} else if mechanism != sasl.OAuthBearer {
 		for name, password := range users {
 			login.Options["user_"+name] = password
@@ -174,15 +160,15 @@ func (l *containerLoader) resolveLogin(c *credentials, listener, mechanism strin
 			login.Options["username"], login.Options["password"] = c.broker, c.brokerPassword
 		}
 	}
-	l.put(Setting{Key: key, Value: login.Text(), Source: source})
+	l.put(config.Setting{Key: key, Value: login.Text(), Source: source})
 	return nil
 }
 
 // interBrokerListener returns the name of the listener for replication, by Kafka's rule.
-func (l *containerLoader) interBrokerListener() string {
+func (l *loader) interBrokerListener() string {
 	name := strings.ToUpper(cmp.Or(l.value("inter.broker.listener.name"), l.value("security.inter.broker.protocol"), "PLAINTEXT"))
-	listeners := slices.DeleteFunc(l.listeners("listeners"), func(each Listener) bool { return each.Name == l.quorumListener() })
-	if len(listeners) == 0 || slices.ContainsFunc(listeners, func(each Listener) bool { return each.Name == name }) {
+	listeners := slices.DeleteFunc(l.listeners("listeners"), func(each config.Listener) bool { return each.Name == l.quorumListener() })
+	if len(listeners) == 0 || slices.ContainsFunc(listeners, func(each config.Listener) bool { return each.Name == name }) {
 		return name
 	}
 	return listeners[0].Name
@@ -192,7 +178,7 @@ func (l *containerLoader) interBrokerListener() string {
 // come only from its own module, but the broker's login may come from any module.
 func (c *credentials) fillFromFile(login sasl.JAAS, listener string) error {
 	if c.sections == nil {
-		data, err := readBounded(c.path)
+		data, err := config.ReadBounded(c.path)
 		if err == nil {
 			c.sections, err = sasl.ParseJAASFile(string(data))
 		}
@@ -228,7 +214,7 @@ func (c *credentials) fillFromFile(login sasl.JAAS, listener string) error {
 
 // readBitnamiUsers reads KAFKA_CLIENT_USERS and KAFKA_INTER_BROKER_USER with their passwords. Bitnami's default user name
 // applies, but never its default password, which is public.
-func (l *containerLoader) readBitnamiUsers(c *credentials) error {
+func (l *loader) readBitnamiUsers(c *credentials) error {
 	split := func(list string) []string {
 		return strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(",; ", r) })
 	}
@@ -257,7 +243,7 @@ func (l *containerLoader) readBitnamiUsers(c *credentials) error {
 }
 
 // addUsers adds the users of a text in the format of initialUsersVariable.
-func (l *containerLoader) addUsers(source, text string) error {
+func (l *loader) addUsers(source, text string) error {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		fields := strings.SplitN(strings.TrimRight(line, "\r\n"), " ", 3)
 		if len(fields) < 3 || scramMechanisms[fields[0]] == 0 || slices.Contains(fields, "") {
@@ -269,7 +255,7 @@ func (l *containerLoader) addUsers(source, text string) error {
 }
 
 // addUser adds a user if the mechanism is SCRAM. The first password of a user wins.
-func (l *containerLoader) addUser(mechanism, name, password string) {
+func (l *loader) addUser(mechanism, name, password string) {
 	id := fsm.ScramID{User: name, Mechanism: scramMechanisms[mechanism]}
 	if id.Mechanism != 0 && !slices.ContainsFunc(l.result.Users, func(u ScramUser) bool { return u.ScramID == id }) {
 		l.result.Users = append(l.result.Users, ScramUser{ScramID: id, Password: fsm.Secret(password)})

@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -16,12 +17,12 @@ const providerPackage = "org.apache.kafka.common.config.provider."
 
 // resolvePlaceholders replaces ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY} in the values of Skiff's keys. A placeholder that cannot
 // be resolved is an error. Kafka keeps its text, which then becomes a password.
-func (l *containerLoader) resolvePlaceholders() (failure error) {
+func (l *loader) resolvePlaceholders() (failure error) {
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
-		if _, known := lookupKey(name); !known && name != "cluster.id" {
+		if _, known := config.LookupKey(name); !known && name != "cluster.id" {
 			continue
 		}
-		l.set(name, providerReference.ReplaceAllStringFunc(l.value(name), func(placeholder string) string {
+		l.set(name, config.ProviderReference.ReplaceAllStringFunc(l.value(name), func(placeholder string) string {
 			provider, reference, _ := strings.Cut(placeholder[2:len(placeholder)-1], ":")
 			value, err := l.provide(provider, reference)
 			if err != nil && failure == nil {
@@ -31,13 +32,13 @@ func (l *containerLoader) resolvePlaceholders() (failure error) {
 			return value
 		}))
 	}
-	maps.DeleteFunc(l.settings, func(name string, _ Setting) bool { return strings.HasPrefix(name, "config.providers") })
+	maps.DeleteFunc(l.settings, func(name string, _ config.Setting) bool { return strings.HasPrefix(name, "config.providers") })
 	return failure
 }
 
 // provide returns the value of one placeholder.
-func (l *containerLoader) provide(provider, reference string) (string, error) {
-	if !slices.Contains(splitList(l.value("config.providers")), provider) {
+func (l *loader) provide(provider, reference string) (string, error) {
+	if !slices.Contains(config.SplitList(l.value("config.providers")), provider) {
 		return "", errors.New("config.providers does not list it")
 	}
 	prefix := "config.providers." + provider
@@ -53,7 +54,7 @@ func (l *containerLoader) provide(provider, reference string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		settings, err := parseProperties(path, data)
+		settings, err := config.ParseProperties(path, data)
 		for _, s := range slices.Backward(settings) {
 			if s.Key == key {
 				return s.Value, nil
@@ -66,8 +67,8 @@ func (l *containerLoader) provide(provider, reference string) (string, error) {
 }
 
 // provideVariable returns a variable if its name matches the pattern allowed. An empty pattern allows all names.
-func (l *containerLoader) provideVariable(name, allowed string) (string, error) {
-	if pattern, err := compilePattern(allowed); allowed != "" && (err != nil || !pattern.MatchString(name)) {
+func (l *loader) provideVariable(name, allowed string) (string, error) {
+	if pattern, err := config.CompilePattern(allowed); allowed != "" && (err != nil || !pattern.MatchString(name)) {
 		return "", fmt.Errorf("%s does not match allowlist.pattern", name)
 	}
 	value, ok := l.environ.lookup(name)
@@ -83,8 +84,8 @@ func readAllowed(path, allowed string) ([]byte, error) {
 		rest, err := filepath.Rel(dir, path)
 		return err == nil && filepath.IsLocal(rest)
 	}
-	if allowed != "" && !slices.ContainsFunc(splitList(allowed), below) {
+	if allowed != "" && !slices.ContainsFunc(config.SplitList(allowed), below) {
 		return nil, fmt.Errorf("%s is outside allowed.paths", path)
 	}
-	return readBounded(path)
+	return config.ReadBounded(path)
 }

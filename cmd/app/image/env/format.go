@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -35,11 +36,11 @@ type Format struct {
 // Save stores the options in the data directory of the node that environ describes. As in Kafka, it adds no users to a
 // directory that has data.
 func (f Format) Save(root string, environ []string) error {
-	l := &containerLoader{root: root, environ: environ, settings: make(map[string]Setting)}
+	l := &loader{root: root, environ: environ, settings: make(map[string]config.Setting)}
 	if err := untilError(l.readMounts, l.readMountedFile, l.readVariables, l.resolveDirectories); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(splitList(l.value("log.dirs")), l.hasData) {
+	if slices.ContainsFunc(config.SplitList(l.value("log.dirs")), l.hasData) {
 		f.Users = nil
 	}
 	for name, text := range map[string]string{formatVotersFile: f.Voters, formatUsersFile: strings.Join(f.Users, "\n")} {
@@ -53,8 +54,8 @@ func (f Format) Save(root string, environ []string) error {
 	return nil
 }
 
-func (l *containerLoader) formatFile(name string) string {
-	return filepath.Join(l.root, append(splitList(l.value("log.dirs")), "")[0], name)
+func (l *loader) formatFile(name string) string {
+	return filepath.Join(l.root, append(config.SplitList(l.value("log.dirs")), "")[0], name)
 }
 
 // writePrivate replaces a file. It does not write into a file that another user has put there.
@@ -93,7 +94,7 @@ func readFormatFile(path string) (string, error) {
 	defer f.Close()
 	info, statErr := f.Stat()
 	dir, dirErr := os.Stat(filepath.Dir(path))
-	data, err := io.ReadAll(io.LimitReader(f, fileBytesMax))
+	data, err := io.ReadAll(io.LimitReader(f, config.FileBytesMax))
 	if err := cmp.Or(statErr, dirErr, err); err != nil {
 		return "", exit.Usage(fix, "read the options of the format: %v", err)
 	}
@@ -106,7 +107,7 @@ func readFormatFile(path string) (string, error) {
 func owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
 
 // applyFormat adds the options of an earlier `kafka-storage format`. Static voters take precedence.
-func (l *containerLoader) applyFormat() error {
+func (l *loader) applyFormat() error {
 	users, err := readFormatFile(l.formatFile(formatUsersFile))
 	if users != "" {
 		l.result.UsersFile = l.formatFile(formatUsersFile)
@@ -129,15 +130,15 @@ func (l *containerLoader) applyFormat() error {
 			return err
 		}
 	}
-	l.put(Setting{Key: "controller.quorum.voters", Value: directoryID.ReplaceAllString(voters, "$1"), Source: Source{Kind: SourceFile, Name: path, Line: 1}})
+	l.put(config.Setting{Key: "controller.quorum.voters", Value: directoryID.ReplaceAllString(voters, "$1"), Source: config.Source{Kind: config.SourceFile, Name: path, Line: 1}})
 	return nil
 }
 
 // soleVoter returns this node as a value of controller.quorum.voters, with the address that Kafka's --standalone uses.
-func (l *containerLoader) soleVoter() (voter string, err error) {
+func (l *loader) soleVoter() (voter string, err error) {
 	for _, listener := range slices.Concat(l.listeners("advertised.listeners"), l.listeners("listeners")) {
 		if strings.EqualFold(listener.Name, l.quorumListener()) {
-			if listener.wildcard() {
+			if listener.IsWildcard() {
 				listener.Host, err = os.Hostname()
 			}
 			return fmt.Sprintf("%s@%s", l.value("node.id"), listener.Address()), err

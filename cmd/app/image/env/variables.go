@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -78,7 +79,7 @@ func containerVariables(environ []string) []variable {
 				v.suffix, v.precedence = suffix, i
 			}
 		}
-		if v.suffix != "" && !ownVariables.MatchString(name) && !anyServiceLink.MatchString(entry) {
+		if v.suffix != "" && !config.OwnVariables.MatchString(name) && !anyServiceLink.MatchString(entry) {
 			found = append(found, v)
 		}
 	}
@@ -101,7 +102,7 @@ func (v variable) text() (string, error) {
 	if strings.HasPrefix(v.name, "SKIFF_") {
 		return v.value, nil
 	}
-	text, err := unescape(continuation.ReplaceAllStringFunc(v.value, func(escape string) string {
+	text, err := config.Unescape(continuation.ReplaceAllStringFunc(v.value, func(escape string) string {
 		if escape == `\` || strings.Contains(escape, "\n") {
 			return ""
 		}
@@ -115,16 +116,16 @@ func (v variable) text() (string, error) {
 
 // knownInContainer reports whether Skiff, Kafka or Bitnami's scripts have the key.
 func knownInContainer(key string) bool {
-	_, known := lookupKey(key)
-	return known || unusedKey(key) && !unknownAfterPrefix(key) || scriptKeys.MatchString(key) || key == "cluster.id" || renamedKeys[key] != ""
+	_, known := config.LookupKey(key)
+	return known || config.IsUnusedKey(key) && !config.UnknownAfterPrefix(key) || scriptKeys.MatchString(key) || key == "cluster.id" || renamedKeys[key] != ""
 }
 
 // setting converts the variable. For NAME_FILE, the value is the content of the file.
-func (v variable) setting() (s Setting, err error) {
-	s = Setting{Key: variableToKey.Replace(strings.ToLower(v.suffix)), Source: Source{Kind: SourceEnv, Name: v.name}}
-	_, isKey := lookupKey(s.Key) // such as tls.cert.file
-	if key, inFile := strings.CutSuffix(s.Key, secretFileSuffix); inFile && !isKey && knownInContainer(key) {
-		data, err := readBounded(v.value)
+func (v variable) setting() (s config.Setting, err error) {
+	s = config.Setting{Key: variableToKey.Replace(strings.ToLower(v.suffix)), Source: config.Source{Kind: config.SourceEnv, Name: v.name}}
+	_, isKey := config.LookupKey(s.Key) // such as tls.cert.file
+	if key, inFile := strings.CutSuffix(s.Key, config.SecretFileSuffix); inFile && !isKey && knownInContainer(key) {
+		data, err := config.ReadBounded(v.value)
 		if err != nil {
 			return s, exit.Usage("mount the file and make it readable for the container's user", "configuration: %s: %v", v.name, err)
 		}
@@ -141,7 +142,7 @@ func (v variable) setting() (s Setting, err error) {
 	return s, nil
 }
 
-func (l *containerLoader) readVariables() error {
+func (l *loader) readVariables() error {
 	ignored := make(map[string][]string)
 	for _, v := range containerVariables(l.environ) {
 		if strings.HasSuffix(v.suffix, "_ID_COMMAND") || strings.HasSuffix(v.suffix, "_VOTERS_COMMAND") { // the defaults would be another cluster
@@ -158,10 +159,10 @@ func (l *containerLoader) readVariables() error {
 			}
 		}
 		if reason := v.ignoredReason(); reason != "" {
-			if jaasOption.MatchString(v.value) {
+			if config.JaasOption.MatchString(v.value) {
 				v.name += " (except for its JAAS file)"
 			}
-			if jaasOption.FindString(v.value) != v.value {
+			if config.JaasOption.FindString(v.value) != v.value {
 				ignored[reason] = append(ignored[reason], v.name)
 			}
 			continue
@@ -185,9 +186,9 @@ func (l *containerLoader) readVariables() error {
 
 // needsValue reports whether an empty value of the key can only mean that it is not set.
 func needsValue(name string) bool {
-	key, known := lookupKey(name)
+	key, known := config.LookupKey(name)
 	if slices.Contains([]string{"advertised.listeners", "controller.quorum.voters", "controller.quorum.bootstrap.servers", "cluster.id"}, name) {
 		return true
 	}
-	return known && !key.Accepts("") && !protectingKey.MatchString(key.Name) && key.Name != "node.id" && !strings.HasPrefix(name, listenerPrefix)
+	return known && !key.Accepts("") && !protectingKey.MatchString(key.Name) && key.Name != "node.id" && !strings.HasPrefix(name, config.ListenerPrefix)
 }

@@ -1,4 +1,4 @@
-package config
+package env
 
 import (
 	"fmt"
@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/skiffmq/skiff/brokerd/sasl"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/internal/pki"
 )
 
@@ -38,19 +39,19 @@ func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 		}
 	}
 	var out strings.Builder
-	c, err := LoadContainer(root, environ)
+	c, err := Load(root, environ)
 	if err != nil {
-		fmt.Fprintf(&out, "exit %d\n", Report(&out, "skiff", err))
+		fmt.Fprintf(&out, "exit %d\n", config.Report(&out, "skiff", err))
 		return strings.ReplaceAll(out.String(), root, "")
 	}
 	fmt.Fprintf(&out, "voters %v, cluster id %q\n", c.Voters, c.ClusterID)
 	for _, node := range c.Nodes() {
-		role := RoleBroker
+		role := config.RoleBroker
 		if c.Quorum != nil && node.Values == c.Quorum.Values {
-			role = RoleQuorum
+			role = config.RoleQuorum
 		}
 		// Print what the child process reads from its environment.
-		child, err := Load(role, Input{Env: node.Values.Environ()})
+		child, err := config.Load(role, config.Input{Env: node.Values.Environ()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,8 +60,8 @@ func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 				fmt.Fprintf(&out, "%s %s=%s\n", role, v.Key.Name, v.Text)
 			}
 		}
-		if role == RoleBroker {
-			printLogins(t, &out, Input{Env: node.Values.Environ()})
+		if role == config.RoleBroker {
+			printLogins(t, &out, config.Input{Env: node.Values.Environ()})
 		}
 	}
 	for _, script := range c.InitScripts {
@@ -73,15 +74,15 @@ func loadContainerScript(t *testing.T, d *datadriven.TestData) string {
 }
 
 // printLogins prints the mechanisms and the users of each SASL listener.
-func printLogins(t *testing.T, out io.Writer, in Input) {
+func printLogins(t *testing.T, out io.Writer, in config.Input) {
 	t.Helper()
-	b, err := LoadBroker(in)
+	b, err := config.LoadBroker(in)
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := map[string]string{}
 	for _, v := range b.Values.All() {
-		text[foldKey(v.Key.Name)] = v.Text
+		text[config.FoldKey(v.Key.Name)] = v.Text
 	}
 	for i, l := range b.Listeners {
 		if s := b.Security[i].SASL; s != nil {
@@ -89,8 +90,8 @@ func printLogins(t *testing.T, out io.Writer, in Input) {
 			for _, name := range slices.Sorted(maps.Keys(s.Passwords)) {
 				fmt.Fprintf(out, " %s:%s", name, string(s.Passwords[name]))
 			}
-			key := scopedKey(l.Name+"."+text["sasl.mechanism.inter.broker.protocol"], jaasKey)
-			if jaas, _ := sasl.ParseJAAS(text[foldKey(key)]); l.Name == b.InterBroker {
+			key := config.ScopedKey(l.Name+"."+text["sasl.mechanism.inter.broker.protocol"], config.JAASKey)
+			if jaas, _ := sasl.ParseJAAS(text[config.FoldKey(key)]); l.Name == b.InterBroker {
 				fmt.Fprintf(out, ", brokers log in as %s:%s", jaas.Options["username"], jaas.Options["password"])
 			}
 			fmt.Fprintln(out)
@@ -104,7 +105,7 @@ func TestHealthCheckUsesTheVariablesOfTheRunningContainer(t *testing.T) {
 	appendToFile(t, filepath.Join(root, "proc/self/mounts"), "overlay /\n")
 	expect := func(want int32) {
 		t.Helper()
-		if c, err := LoadRunningContainer(root, []string{"KAFKA_NODE_ID=7"}); err != nil || c.Broker.NodeID != want {
+		if c, err := LoadRunning(root, []string{"KAFKA_NODE_ID=7"}); err != nil || c.Broker.NodeID != want {
 			t.Fatalf("got %+v, %v; want node %d", c, err, want)
 		}
 	}
@@ -136,14 +137,14 @@ func TestFormatOfAnotherUserIsRefused(t *testing.T) {
 	if err := (Format{Users: []string{"SCRAM-SHA-512 ann pw"}}).Save(root, nil); err != nil {
 		t.Fatal(err)
 	}
-	c, err := LoadContainer(root, nil)
+	c, err := Load(root, nil)
 	if err != nil || len(c.Users) != 1 {
 		t.Fatalf("got %+v, %v; want one user", c, err)
 	}
 	if err := os.Chown(c.UsersFile, 54321, -1); err != nil {
 		t.Skipf("only root can give a file away: %v", err)
 	}
-	if _, err := LoadContainer(root, nil); err == nil || !strings.Contains(err.Error(), "belongs to user 54321") {
+	if _, err := Load(root, nil); err == nil || !strings.Contains(err.Error(), "belongs to user 54321") {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }
@@ -162,7 +163,7 @@ func TestSingleVoterWithAForeignCertificateStaysOnLoopback(t *testing.T) {
 		"KAFKA_SSL_KEYSTORE_LOCATION=" + dir.Path(pki.Admin, pki.KeystoreFile), "KAFKA_SSL_TRUSTSTORE_LOCATION=" + dir.Path(pki.Admin, pki.CAFile),
 	}
 	for superUsers, want := range map[string]string{"User:CN=other": "127.0.0.1:9093", "User:CN=admin": ":9093"} {
-		c, err := LoadContainer(root, append(environ, "KAFKA_SUPER_USERS="+superUsers))
+		c, err := Load(root, append(environ, "KAFKA_SUPER_USERS="+superUsers))
 		if err != nil {
 			t.Fatal(err)
 		}
