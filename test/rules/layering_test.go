@@ -120,6 +120,7 @@ var layers = []string{
 	"cmd/app/profile",
 	"cmd/app/cli/tooltest",
 	"cmd/app/node/localcluster",
+	"cmd/app/image/supervisor",
 	"cmd/app/image/kubernetes",
 	"cmd/app/cli/session",
 	"cmd/app/cli/profiles",

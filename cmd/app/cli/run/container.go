@@ -15,9 +15,9 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/console/login"
 	"github.com/skiffmq/skiff/cmd/app/image/env"
+	"github.com/skiffmq/skiff/cmd/app/image/supervisor"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
-	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -26,7 +26,7 @@ import (
 
 // ContainerCommand returns `skiff container`.
 func ContainerCommand() *cobra.Command {
-	var c localcluster.Container
+	var c supervisor.Container
 	var readyMessage string
 	cmd := &cobra.Command{
 		Use:   "container",

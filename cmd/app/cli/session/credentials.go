@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skiffmq/skiff/cmd/app/image/env"
+	"github.com/skiffmq/skiff/cmd/app/image/supervisor"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
@@ -42,7 +43,7 @@ func (s *Session) credentials() (*config.Client, error) {
 	if err != nil {
 		return &config.Client{}, nil // the image can also run only the tool; find reports the error if it matters
 	}
-	store, err := localcluster.QuorumTLS(c)
+	store, err := supervisor.QuorumTLS(c)
 	return &config.Client{QuorumTLS: store}, err
 }
 

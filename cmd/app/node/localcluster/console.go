@@ -73,23 +73,23 @@ func (c *cluster) runConsole(ctx context.Context, listener *net.TCPListener) err
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, c.options.Executable, console, "--data", c.options.Data, "--listen-fd", "3")
+	cmd := exec.CommandContext(ctx, c.options.Executable, ConsoleRole, "--data", c.options.Data, "--listen-fd", "3")
 	if c.state.Secure { // the console has the super user's certificate, and every user of the machine can reach its port
 		cmd.Args = append(cmd.Args, "--auth-sasl", "SCRAM-SHA-512")
 	}
-	cmd.Env = append(childEnvironment(os.Environ()), "SKIFF_DATA="+os.Getenv("SKIFF_DATA"), "SKIFF_SCHEMA_REGISTRY="+os.Getenv("SKIFF_SCHEMA_REGISTRY"))
+	cmd.Env = append(ChildEnvironment(os.Environ()), "SKIFF_DATA="+os.Getenv("SKIFF_DATA"), "SKIFF_SCHEMA_REGISTRY="+os.Getenv("SKIFF_SCHEMA_REGISTRY"))
 	cmd.Stderr, cmd.ExtraFiles = c.options.Stderr, []*os.File{socket}
 	err = c.launch.children.Start(cmd)
 	if _ = socket.Close(); err != nil {
 		return err
 	}
-	markForOOMKiller(cmd.Process)
+	MarkForOOMKiller(cmd.Process)
 	return cmd.Wait()
 }
 
-// markForOOMKiller makes Linux kill a process first when memory runs out. It would otherwise choose the largest, which is
+// MarkForOOMKiller makes Linux kill a process first when memory runs out. It would otherwise choose the largest, which is
 // usually a broker.
-func markForOOMKiller(p *os.Process) {
+func MarkForOOMKiller(p *os.Process) {
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", p.Pid), []byte("1000"), 0o600) // other systems lack the file
 }
 
@@ -104,3 +104,6 @@ func (c *cluster) printConsole() {
 	}
 	fmt.Fprintf(c.options.Stdout, "console: %s%s\n", login, c.console)
 }
+
+// ConsoleRole is the role of the child that runs `skiff console`.
+const ConsoleRole = "console"

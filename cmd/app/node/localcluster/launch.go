@@ -26,21 +26,21 @@ func (l *launcher) start(s Spec, where layout) (*exec.Cmd, error) {
 		return nil, err
 	}
 	defer logFile.Close()
-	line := []string{l.executable, daemonName(s.Role), "--config", where.conf(s.Name)}
+	line := []string{l.executable, DaemonName(s.Role), "--config", where.conf(s.Name)}
 	if l.network != nil {
 		line = l.network.namespaces.Command(s.Name, line...)
 	}
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
-	cmd.Env = append(childEnvironment(os.Environ()), l.env...)
+	cmd.Env = append(ChildEnvironment(os.Environ()), l.env...)
 	if err := l.children.Start(cmd); err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Name, err)
 	}
 	return cmd, nil
 }
 
-// daemonName is the subcommand of a role.
-func daemonName(role string) string {
+// DaemonName is the subcommand of a role.
+func DaemonName(role string) string {
 	switch role {
 	case Quorum:
 		return "quorumd"
@@ -50,9 +50,9 @@ func daemonName(role string) string {
 	return role
 }
 
-// childEnvironment removes configuration variables. A KAFKA_NODE_ID in the user's shell would otherwise override every
+// ChildEnvironment removes configuration variables. A KAFKA_NODE_ID in the user's shell would otherwise override every
 // node's file.
-func childEnvironment(environ []string) []string {
+func ChildEnvironment(environ []string) []string {
 	var kept []string
 	for _, variable := range environ {
 		if !strings.HasPrefix(variable, "SKIFF_") && !strings.HasPrefix(variable, "KAFKA_") {

@@ -137,7 +137,7 @@ func TestLongDirectoriesHaveAShortSocket(t *testing.T) {
 }
 
 func TestChildrenDoNotSeeKeysInTheEnvironment(t *testing.T) {
-	got := childEnvironment([]string{"PATH=/bin", "SKIFF_NODE_ID=1", "KAFKA_LISTENERS=x", "SKIFFY=1"})
+	got := ChildEnvironment([]string{"PATH=/bin", "SKIFF_NODE_ID=1", "KAFKA_LISTENERS=x", "SKIFFY=1"})
 	if !slices.Equal(got, []string{"PATH=/bin", "SKIFFY=1"}) {
 		t.Errorf("got %q", got)
 	}

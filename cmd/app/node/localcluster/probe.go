@@ -83,8 +83,8 @@ func CheckHealth(ctx context.Context, admin, path string) error {
 	return errors.New(strings.TrimSpace(string(reason)))
 }
 
-// awaitHealth polls /livez or /readyz of a node until it succeeds or ctx is done.
-func awaitHealth(ctx context.Context, node config.Node, path string) error {
+// AwaitHealth polls /livez or /readyz of a node until it succeeds or ctx is done.
+func AwaitHealth(ctx context.Context, node config.Node, path string) error {
 	return poll(ctx, node.AdminURL(), func() error { return CheckHealth(ctx, node.AdminURL(), path) })
 }
 

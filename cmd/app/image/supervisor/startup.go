@@ -1,4 +1,4 @@
-package localcluster
+package supervisor
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
@@ -84,7 +85,7 @@ func (c *Container) maybeInitialise(ctx context.Context, returning *quorumv1.Bro
 	if c.NoInit || voters[0].NodeID != c.Config.Quorum.NodeID {
 		return
 	}
-	if awaitHealth(ctx, c.Config.Quorum.Node, "/livez") != nil {
+	if localcluster.AwaitHealth(ctx, c.Config.Quorum.Node, "/livez") != nil {
 		return // the container is stopping
 	}
 	// If all voters have lost their volumes, only brokers show that the cluster exists. A new single-node cluster does not wait
@@ -162,7 +163,7 @@ func (c *Container) awaitVoter(ctx context.Context) error {
 	}
 	for {
 		attempt, cancel := context.WithTimeout(ctx, waitLogInterval)
-		err := awaitHealth(attempt, c.Config.Quorum.Node, "/readyz")
+		err := localcluster.AwaitHealth(attempt, c.Config.Quorum.Node, "/readyz")
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			return err
@@ -174,7 +175,7 @@ func (c *Container) awaitVoter(ctx context.Context) error {
 // announce waits until all roles are ready, then calls OnReady.
 func (c *Container) announce(ctx context.Context) {
 	for _, node := range c.Config.Nodes() {
-		if awaitHealth(ctx, node, "/readyz") != nil {
+		if localcluster.AwaitHealth(ctx, node, "/readyz") != nil {
 			return // the container is stopping
 		}
 	}

@@ -1,4 +1,5 @@
-package localcluster
+// Package supervisor runs the nodes and the console of a container as its children, for `skiff container`.
+package supervisor
 
 import (
 	"cmp"
@@ -20,12 +21,13 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/image/env"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
+	"github.com/skiffmq/skiff/cmd/app/node/localcluster"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// Container supervises the processes of one container (docs/internals/design/tools.md#image). Unlike [Run] it never
+// Container supervises the processes of one container (docs/internals/design/tools.md#image). Unlike [localcluster.Run] it never
 // restarts a child: when a node exits, the container exits with the same code, and the engine's restart policy applies.
 // A failure of the console stops no node.
 type Container struct {
@@ -48,13 +50,10 @@ type Container struct {
 
 	// The goroutine of Run owns the following.
 	memoryLimit int64
-	starter     *Starter
+	starter     *localcluster.Starter
 	children    []child // running, in start order
 	exits       chan os.Signal
 }
-
-// console is the role of the child that runs `skiff console`.
-const console = "console"
 
 type child struct {
 	role    string
@@ -71,7 +70,7 @@ func (c *Container) Run(ctx, abort context.Context) (err error) {
 		return err
 	}
 	c.awaitOwnNames(ctx, net.DefaultResolver.LookupHost)
-	c.starter, c.exits = NewStarter(), make(chan os.Signal, 1)
+	c.starter, c.exits = localcluster.NewStarter(), make(chan os.Signal, 1)
 	defer c.starter.Close()
 	signal.Notify(c.exits, syscall.SIGCHLD)
 	defer signal.Stop(c.exits)
@@ -90,13 +89,13 @@ func (c *Container) supervise(ctx context.Context) error {
 
 	returning := c.returningBroker()
 	if c.Config.Quorum != nil {
-		if err := c.start(Quorum, c.Config.Quorum.Node); err != nil {
+		if err := c.start(localcluster.Quorum, c.Config.Quorum.Node); err != nil {
 			return err
 		}
 		background.Go(func() { c.maybeInitialise(ctx, returning) })
 	}
 	if returning != nil { // its reports prevent an init on lost volumes, and a restarted quorum waits for them
-		if err := c.start(Broker, c.Config.Broker.Node); err != nil {
+		if err := c.start(localcluster.Broker, c.Config.Broker.Node); err != nil {
 			return err
 		}
 	}
@@ -115,14 +114,14 @@ func (c *Container) supervise(ctx context.Context) error {
 				return err
 			}
 		case <-hangups:
-			err = signalAll(slices.DeleteFunc(slices.Clone(c.children), func(ch child) bool { return ch.role == console }), syscall.SIGHUP)
+			err = signalAll(slices.DeleteFunc(slices.Clone(c.children), func(ch child) bool { return ch.role == localcluster.ConsoleRole }), syscall.SIGHUP)
 		case err = <-quorumFound:
 			if ctx.Err() != nil {
 				return nil
 			}
 			// A new broker stores the cluster id at its first contact, so it must not start before the id has been checked.
 			if err == nil && c.Config.Broker != nil && returning == nil {
-				err = c.start(Broker, c.Config.Broker.Node)
+				err = c.start(localcluster.Broker, c.Config.Broker.Node)
 			}
 			if err == nil {
 				background.Go(func() { c.announce(ctx) })
@@ -135,9 +134,9 @@ func (c *Container) supervise(ctx context.Context) error {
 }
 
 func (c *Container) start(role string, node config.Node) error {
-	cmd := exec.Command(c.Executable, daemonName(role))
+	cmd := exec.Command(c.Executable, localcluster.DaemonName(role))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.Env = append(childEnvironment(os.Environ()), node.Values.Environ()...)
+	cmd.Env = append(localcluster.ChildEnvironment(os.Environ()), node.Values.Environ()...)
 	if len(c.Config.Nodes()) > 1 {
 		cmd.Env = append(cmd.Env, config.CombinedVariable+"=1")
 	}
@@ -150,12 +149,12 @@ func (c *Container) maybeStartConsole() error {
 	if c.ConsoleAddress == "" {
 		return nil
 	}
-	cmd := exec.Command(c.Executable, console, "--listen", c.ConsoleAddress, "--controllers", strings.Join(c.Config.Nodes()[0].BootstrapServers, ","))
+	cmd := exec.Command(c.Executable, localcluster.ConsoleRole, "--listen", c.ConsoleAddress, "--controllers", strings.Join(c.Config.Nodes()[0].BootstrapServers, ","))
 	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), "SKIFF_CONTAINER=1")
-	if err := c.startChild(console, cmd); err != nil {
+	if err := c.startChild(localcluster.ConsoleRole, cmd); err != nil {
 		return err
 	}
-	markForOOMKiller(cmd.Process)
+	localcluster.MarkForOOMKiller(cmd.Process)
 	c.Logger.Info("console started", "address", c.ConsoleAddress, "pid", cmd.Process.Pid)
 	return nil
 }
@@ -165,7 +164,7 @@ func (c *Container) startChild(role string, cmd *exec.Cmd) error {
 		cmd.Env = append(cmd.Env, fmt.Sprintf("GOMEMLIMIT=%d", c.memoryShare(role)))
 	}
 	if err := c.starter.Start(cmd); err != nil {
-		return fmt.Errorf("start %s: %w", daemonName(role), err)
+		return fmt.Errorf("start %s: %w", localcluster.DaemonName(role), err)
 	}
 	c.children = append(c.children, child{role: role, process: cmd.Process})
 	return nil
@@ -185,11 +184,11 @@ func (c *Container) memoryShare(role string) int64 {
 		available -= forConsole
 	}
 	switch {
-	case role == console:
+	case role == localcluster.ConsoleRole:
 		return forConsole
 	case len(c.Config.Nodes()) == 1:
 		return available
-	case role == Quorum:
+	case role == localcluster.Quorum:
 		return available / 4
 	default:
 		return available / 4 * 3
@@ -205,8 +204,8 @@ func (c *Container) reap() (exited bool, failure error) {
 			return exited, failure
 		}
 		if i := slices.IndexFunc(c.children, func(ch child) bool { return ch.process.Pid == pid }); i >= 0 {
-			err := exitFailure(daemonName(c.children[i].role), status)
-			if c.children[i].role != console {
+			err := exitFailure(localcluster.DaemonName(c.children[i].role), status)
+			if c.children[i].role != localcluster.ConsoleRole {
 				exited, failure = true, cmp.Or(failure, err)
 			} else if err != nil && status.Signal() != syscall.SIGTERM {
 				c.Logger.Error("the console has stopped; the nodes keep running", "error", err, "fix", "restart the container to start it again")
@@ -249,7 +248,7 @@ func (c *Container) stop(abort context.Context) (failure error) {
 func signalAll(children []child, s syscall.Signal) error {
 	for _, ch := range children {
 		if err := ch.process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-			return fmt.Errorf("signal %s: %w", daemonName(ch.role), err)
+			return fmt.Errorf("signal %s: %w", localcluster.DaemonName(ch.role), err)
 		}
 	}
 	return nil
