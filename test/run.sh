@@ -238,7 +238,7 @@ export RAPID_SEED=${RAPID_SEED:-1}
 # verbose TIMEOUT TESTS PACKAGE [FLAG...] runs tests and shows their log.
 verbose() { go test -tags "$TAGS" -count=1 -v -timeout "$1" -run "$2" "$3" -args "${@:4}" "${args[@]:1}"; }
 
-# compare_brokers SUITE runs test/bench/load. "Brokers" in docs/operate/performance.md lists the variables.
+# compare_brokers SUITE runs test/bench/load. "Brokers" in test/bench/RESULTS.md lists the variables.
 compare_brokers() {
 	local systems=${SYSTEMS:-skiff,kafka,limit} jars=${KAFKA_LIBS:-}
 	go build -o bin/bench/ ./cmd/skiff ./test/bench/load

@@ -42,7 +42,7 @@ const (
 )
 
 // TestConsoleOfALargeClusterIsQuickAndCheap measures `skiff console` with 10,000 partitions and 100,000 changes. Run it
-// with `make bench SUITE=console`; its figures are in docs/operate/performance.md.
+// with `make bench SUITE=console`; its figures are in test/bench/RESULTS.md.
 func TestConsoleOfALargeClusterIsQuickAndCheap(t *testing.T) {
 	if os.Getenv("SKIFF_TEST_SCALE") != "1" {
 		t.Skip("run `make bench SUITE=console`")

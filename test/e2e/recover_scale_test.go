@@ -13,7 +13,7 @@ import (
 )
 
 // TestLargeQuorumIsRecovered recovers a million partitions, first from a survivor and then from a broker. Run
-// it with `make bench SUITE=recover`; its figures are in docs/operate/performance.md.
+// it with `make bench SUITE=recover`; its figures are in test/bench/RESULTS.md.
 func TestLargeQuorumIsRecovered(t *testing.T) {
 	if os.Getenv("SKIFF_TEST_SCALE") != "1" {
 		t.Skip("run `make bench SUITE=recover`")

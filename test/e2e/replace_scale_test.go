@@ -12,7 +12,7 @@ import (
 )
 
 // TestReplacingANodeOfALargeQuorumIsQuick measures `skiff quorum replace` with a million partitions. Run it with
-// `make bench SUITE=replace`; its figures are in docs/operate/performance.md.
+// `make bench SUITE=replace`; its figures are in test/bench/RESULTS.md.
 func TestReplacingANodeOfALargeQuorumIsQuick(t *testing.T) {
 	if os.Getenv("SKIFF_TEST_SCALE") != "1" {
 		t.Skip("run `make bench SUITE=replace`")

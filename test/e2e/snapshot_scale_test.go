@@ -26,7 +26,7 @@ const (
 )
 
 // TestLargeSnapshotsAreQuickAndSmall saves, verifies, restores and inspects a snapshot of a million partitions, each in less than
-// 30 s and 1 GB, with progress on stderr. It takes a minute and is run with SKIFF_TEST_SCALE=1; its figures are in docs/operate/performance.md.
+// 30 s and 1 GB, with progress on stderr. It takes a minute and is run with SKIFF_TEST_SCALE=1; its figures are in test/bench/RESULTS.md.
 func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 	switch scale := os.Getenv("SKIFF_TEST_SCALE"); scale {
 	case "":

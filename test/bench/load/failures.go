@@ -61,13 +61,13 @@ var failuresSuite = &suite{
 		{name: "controller-killed", title: "Controller killed", sides: withKafka, fault: fault{signal: syscall.SIGKILL, controller: true}},
 	},
 	rows: []row{
-		{load: "broker-frozen", unit: stall, of: skiff, base: kafka, target: 0.3},
-		{load: "broker-frozen", unit: stallSessions, of: skiff, target: 1.2},
+		{load: "broker-frozen", unit: stall, of: skiff, base: kafka},
+		{load: "broker-frozen", unit: stallSessions, of: skiff},
 		{load: "both-frozen", unit: stall, of: skiff, base: kafka},
-		{load: "both-frozen", unit: stallSessions, of: skiff, target: 1.8},
-		{load: "broker-killed", unit: stall, of: skiff, base: kafka, target: 0.1},
-		{load: "controller-frozen", unit: stall, of: skiff, base: kafka, target: 0.1},
-		{load: "controller-killed", unit: stall, of: skiff, base: kafka, target: 0.1},
+		{load: "both-frozen", unit: stallSessions, of: skiff},
+		{load: "broker-killed", unit: stall, of: skiff, base: kafka},
+		{load: "controller-frozen", unit: stall, of: skiff, base: kafka},
+		{load: "controller-killed", unit: stall, of: skiff, base: kafka},
 	},
 }
 

@@ -2,8 +2,8 @@
 // (package bare), and of an earlier Skiff. `make bench SUITE=brokers` builds and runs it; `load -help` lists the flags.
 //
 // It starts all systems on this machine, each with three brokers, and warms up Kafka. Then it runs each load on each
-// system in turns, and prints the ratios beside their targets. A ratio compares two turns of one round, so a machine that
-// becomes slower changes it little. suites.go defines the loads and the targets.
+// system in turns, and prints the ratios. A ratio compares two turns of one round, so a machine that becomes slower
+// changes it little. suites.go defines the loads and the rows of the table.
 //
 // Examples:
 //

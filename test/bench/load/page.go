@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	pagePath = "docs/operate/performance.md"
+	pagePath = "test/bench/RESULTS.md"
 	// publishedSecondsMin is how long each side of a load must have run for the page. Shorter runs exclude writeback.
 	publishedSecondsMin = 30
 )
@@ -17,7 +17,7 @@ const (
 // resultsPath is the file with the results that the page shows.
 func (s *suite) resultsPath() string { return "test/bench/load/testdata/" + s.name + ".jsonl" }
 
-// publish writes the suite's part of the performance page, its chart and its results into the tree at root.
+// publish writes the suite's part of the page, its chart and its results into the tree at root.
 func (s *suite) publish(root string, all results) error {
 	files, err := s.files(root, all)
 	if err != nil {
@@ -35,8 +35,9 @@ func (s *suite) publish(root string, all results) error {
 	return nil
 }
 
-// files returns what publish writes, by path.
+// files returns what publish writes, by path. It leaves out the earlier Skiff, because the page describes one build.
 func (s *suite) files(root string, all results) (map[string][]byte, error) {
+	all = slices.DeleteFunc(slices.Clone(all), func(r result) bool { return strings.HasSuffix(r.Side, earlier("")) })
 	if err := s.checkComplete(all); err != nil {
 		return nil, err
 	}
@@ -83,9 +84,6 @@ func (s *suite) checkComplete(all results) error {
 
 func (s *suite) markdown(all results) string {
 	var out strings.Builder
-	if s.panels != nil {
-		fmt.Fprintf(&out, "\n![Bars that compare Skiff with Kafka; the table below has their values](../images/%s.svg)\n", s.name)
-	}
 	fmt.Fprintf(&out, "\n| %s |\n|%s\n", strings.Join(headings, " | "), strings.Repeat("---|", len(headings)))
 	previous := ""
 	for _, cells := range s.table(all) {
@@ -97,11 +95,11 @@ func (s *suite) markdown(all results) string {
 			}
 		}
 		previous = name
-		fmt.Fprintf(&out, "| %s | %s |\n", title, strings.ReplaceAll(strings.Join(cells[1:], " | "), "MISSED", "**missed**"))
+		fmt.Fprintf(&out, "| %s | %s |\n", title, strings.Join(cells[1:], " | "))
 	}
 	for _, l := range s.loads {
 		if all.first(l.name) == nil {
-			fmt.Fprintf(&out, "| %s (`%s`) | | not measured | | | | |\n", l.title, l.name)
+			fmt.Fprintf(&out, "| %s (`%s`) | | not measured | | |\n", l.title, l.name)
 		}
 	}
 	fmt.Fprintf(&out, "\nEach figure is the median of the rounds (range). %s\n\n", strings.Join(all.conditions(), " "))

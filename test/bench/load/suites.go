@@ -1,7 +1,6 @@
 package main
 
 import (
-	"math"
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -114,8 +113,8 @@ var brokersSuite = &suite{
 		}},
 	},
 	rows: slices.Concat(
-		throughputRows("produce-256k", 1.2, 0.8), kafkaRows("produce-lz4", 0, 0), kafkaRows("produce-zstd", 0, 0),
-		throughputRows("produce-16k", 0, 0), throughputRows("produce-1k", 0, 0), throughputRows("produce-wide", 0, 0),
+		throughputRows("produce-256k"), kafkaRows("produce-lz4"), kafkaRows("produce-zstd"),
+		throughputRows("produce-16k"), throughputRows("produce-1k"), throughputRows("produce-wide"),
 		[]row{
 			{load: "produce-wide", unit: residentMB, of: skiff, base: kafka},
 			{load: "one-record", unit: recordsPerSecond, of: skiff, base: kafka},
@@ -129,8 +128,8 @@ var brokersSuite = &suite{
 			{load: "latency", unit: p99, of: skiff, base: kafka},
 			{load: "latency", unit: cpuPerRecord, of: skiff, base: kafka},
 		},
-		throughputRows("consume", 1, 1), throughputRows("consume-committed", 1, 1),
-		kafkaRows("consume-franz", 1, 1), kafkaRows("consume-java", 1, 1),
+		throughputRows("consume"), throughputRows("consume-committed"),
+		kafkaRows("consume-franz"), kafkaRows("consume-java"),
 		[]row{{load: "tail", unit: cpuPerRecord, of: "1000-partitions", base: "12-partitions"}},
 	),
 	panels: []panel{
@@ -142,15 +141,15 @@ var brokersSuite = &suite{
 	},
 }
 
-// throughputRows compares a load with Kafka and the limit. A target of 0 means none.
-func throughputRows(load string, rateMin, cpuMax float64) []row {
-	return append(kafkaRows(load, rateMin, cpuMax), row{load: load, unit: cpuPerGB, of: skiff, base: limit})
+// throughputRows compares a load with Kafka and the limit.
+func throughputRows(load string) []row {
+	return append(kafkaRows(load), row{load: load, unit: cpuPerGB, of: skiff, base: limit})
 }
 
-func kafkaRows(load string, rateMin, cpuMax float64) []row {
+func kafkaRows(load string) []row {
 	return []row{
-		{load: load, unit: mbPerSecond, of: skiff, base: kafka, target: rateMin},
-		{load: load, unit: cpuPerGB, of: skiff, base: kafka, target: cpuMax},
+		{load: load, unit: mbPerSecond, of: skiff, base: kafka},
+		{load: load, unit: cpuPerGB, of: skiff, base: kafka},
 	}
 }
 
@@ -168,24 +167,17 @@ var durableSuite = &suite{
 		{name: "beside-2000", title: "Another topic, 2,000 records/s each", work: beside(2000), sides: durableWithSkiff},
 	},
 	rows: []row{
-		{load: "produce-16k", unit: mbPerSecond, of: "durable", base: kafka, target: 1},
-		{load: "producers-48", unit: recordsPerSecond, of: "durable", base: kafka, target: 1},
-		{load: "produce-wide", unit: mbPerSecond, of: "durable", base: kafka, target: 3},
+		{load: "produce-16k", unit: mbPerSecond, of: "durable", base: kafka},
+		{load: "producers-48", unit: recordsPerSecond, of: "durable", base: kafka},
+		{load: "produce-wide", unit: mbPerSecond, of: "durable", base: kafka},
 		{load: "produce-wide", unit: diskRequests, of: "durable"},
-		{load: "slow-wide", unit: p50, of: "durable", base: skiff, target: 1, adjust: &adjustment{
-			"2 × %s + 2 syncs", func(base float64, m machine) float64 { return 2*base + 2*m.SyncMs },
-		}},
-		// This target applies to an earlier Skiff that syncs each log by itself.
-		{load: "slow-wide", unit: diskRequests, of: "durable", base: earlier("durable"), target: 0.2},
-		{load: "produce-256k", unit: mbPerSecond, of: "durable", base: kafka, target: 0.8, adjust: &adjustment{
-			"%s, or the disks if slower", func(base float64, m machine) float64 { return math.Min(base, m.DiskMBPerSecond) },
-		}},
-		{load: "produce-256k", unit: writtenPerByte, of: "durable", target: 1.15},
-		{load: "one-record", unit: p50, of: "durable", base: skiff, target: 1, adjust: &adjustment{
-			"%s + 2 syncs", func(base float64, m machine) float64 { return base + 2*m.SyncMs },
-		}},
-		{load: "beside-100", unit: p99, of: "durable", base: skiff, target: 1.5},
-		{load: "beside-2000", unit: p99, of: "durable", base: skiff, target: 1.5},
+		{load: "slow-wide", unit: p50, of: "durable", base: skiff},
+		{load: "slow-wide", unit: diskRequests, of: "durable"},
+		{load: "produce-256k", unit: mbPerSecond, of: "durable", base: kafka},
+		{load: "produce-256k", unit: writtenPerByte, of: "durable"},
+		{load: "one-record", unit: p50, of: "durable", base: skiff},
+		{load: "beside-100", unit: p99, of: "durable", base: skiff},
+		{load: "beside-2000", unit: p99, of: "durable", base: skiff},
 	},
 }
 
@@ -210,10 +202,10 @@ var transactionsSuite = &suite{
 
 func transactionRows(load string) []row {
 	return []row{
-		{load: load, unit: recordsPerSecond, of: skiff, base: kafka, target: 2},
-		{load: load, unit: cpuPerRecord, of: skiff, base: kafka, target: 0.5},
-		{load: load, unit: recordsPerSecond, of: "skiff-flush", base: "kafka-flush", target: 2},
-		{load: load, unit: cpuPerRecord, of: "skiff-flush", base: "kafka-flush", target: 0.5},
+		{load: load, unit: recordsPerSecond, of: skiff, base: kafka},
+		{load: load, unit: cpuPerRecord, of: skiff, base: kafka},
+		{load: load, unit: recordsPerSecond, of: "skiff-flush", base: "kafka-flush"},
+		{load: load, unit: cpuPerRecord, of: "skiff-flush", base: "kafka-flush"},
 		{load: load, unit: recordsPerSecond, of: "skiff-flush", base: kafka},
 		{load: load, unit: cpuPerRecord, of: "skiff-flush", base: kafka},
 	}

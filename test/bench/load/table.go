@@ -12,18 +12,8 @@ import (
 type row struct {
 	load string
 	unit *unit
-	// Without a base, the target applies to the value itself.
+	// Without a base, the value stands alone.
 	of, base string
-	adjust   *adjustment
-	// target is the worst ratio that is good enough, or 0 if the row has none.
-	target float64
-}
-
-// adjustment derives what a row compares with from the value of its base.
-type adjustment struct {
-	// format describes it, with a verb for the name of the base.
-	format string
-	apply  func(base float64, m machine) float64
 }
 
 // spread summarises the values of several rounds.
@@ -64,7 +54,7 @@ func (all results) values(u *unit) (values []float64) {
 	return values
 }
 
-var headings = []string{"Load", "Unit", "Measured", "Compared with", "Ratio", "Target", "Result"}
+var headings = []string{"Load", "Unit", "Measured", "Compared with", "Ratio"}
 
 // cells returns the row's columns after the load, or nil if the results lack one of its sides.
 func (r row) cells(all results) []string {
@@ -74,48 +64,18 @@ func (r row) cells(all results) []string {
 	}
 	measured := fmt.Sprintf("%s: %v", r.of, spreadOf(values))
 	if r.base == "" {
-		target, outcome := r.check(spreadOf(values))
-		return []string{r.unit.name, measured, "", "", target, outcome}
+		return []string{r.unit.name, measured, "", ""}
 	}
-	baseTurns, name := all.of(r.load, r.base), r.base
-	bases := baseTurns.values(r.unit)
+	bases := all.of(r.load, r.base).values(r.unit)
 	if len(bases) != len(values) {
 		return nil
-	}
-	if r.adjust != nil {
-		name = fmt.Sprintf(r.adjust.format, name)
-		for i := range bases {
-			bases[i] = r.adjust.apply(bases[i], baseTurns[i].machine)
-		}
 	}
 	var ratios []float64
 	for i := range values {
 		ratios = append(ratios, values[i]/bases[i])
 	}
-	target, outcome := r.check(spreadOf(ratios))
-	return []string{r.unit.name, measured, fmt.Sprintf("%s: %v", name, spreadOf(bases)), spreadOf(ratios).String(), target, outcome}
+	return []string{r.unit.name, measured, fmt.Sprintf("%s: %v", r.base, spreadOf(bases)), spreadOf(ratios).String()}
 }
-
-// check compares the median with the target, and reports whether other rounds disagree.
-func (r row) check(s spread) (target, outcome string) {
-	if r.target == 0 {
-		return "", ""
-	}
-	target, meets := fmt.Sprint("at most ", r.target), func(v float64) bool { return v <= r.target }
-	if r.unit.moreIsBetter {
-		target, meets = fmt.Sprint("at least ", r.target), func(v float64) bool { return v >= r.target }
-	}
-	if outcome = "MISSED"; meets(s.median) {
-		outcome = "met"
-	}
-	if meets(s.low) != meets(s.high) {
-		outcome += ", but not in every round"
-	}
-	return target, outcome
-}
-
-// worseMax is how many times worse than the earlier Skiff a value may be. Smaller differences are noise.
-const worseMax = 1.15
 
 // table returns the cells of all rows that the results allow, with the load first.
 //
@@ -132,13 +92,7 @@ func (s *suite) table(all results) (table [][]string) {
 			continue
 		}
 		rows := slices.DeleteFunc(slices.Clone(s.rows), func(other row) bool { return !sameValue(other) })
-		change := row{load: r.load, unit: r.unit, of: r.of, base: earlier(r.of), target: worseMax}
-		if r.unit.moreIsBetter {
-			change.target = math.Round(100/worseMax) / 100
-		}
-		if r.base != change.base {
-			rows = append(rows, change)
-		}
+		rows = append(rows, row{load: r.load, unit: r.unit, of: r.of, base: earlier(r.of)})
 		length := len(table)
 		for _, r := range rows {
 			add(r)

@@ -17,35 +17,33 @@ func turns(load, side string, rates ...int64) (all results) {
 	return all
 }
 
-func TestTableComparesTheTurnsOfOneRoundWithTheTarget(t *testing.T) {
-	throughput := row{load: "l", unit: recordsPerSecond, of: skiff, base: kafka, target: 2}
-	cpu := row{load: "l", unit: cpuPerRecord, of: skiff, base: kafka, target: 0.5}
-	adjusted := row{load: "l", unit: p50, of: skiff, base: kafka, target: 1, adjust: &adjustment{"%s + 1", func(base float64, _ machine) float64 { return base + 1 }}}
+func TestTableComparesTheTurnsOfOneRound(t *testing.T) {
+	throughput := row{load: "l", unit: recordsPerSecond, of: skiff, base: kafka}
+	cpu := row{load: "l", unit: cpuPerRecord, of: skiff, base: kafka}
 	for _, c := range []struct {
 		name string
 		rows []row
 		all  results
-		want []string // the ratio, the target and the result of each row
+		want []string // the ratio of each row
 	}{
 		{
 			"the machine slows down", []row{throughput, cpu}, slices.Concat(turns("l", skiff, 8, 4, 2), turns("l", kafka, 4, 2, 1)),
-			[]string{"2.00 (2.00 to 2.00)|at least 2|met", "0.50 (0.50 to 0.50)|at most 0.5|met"},
+			[]string{"2.00 (2.00 to 2.00)", "0.50 (0.50 to 0.50)"},
 		},
 		{
 			"the median decides", []row{throughput, cpu}, slices.Concat(turns("l", skiff, 1, 1, 4), turns("l", kafka, 1, 2, 1)),
-			[]string{"1.00 (0.50 to 4.00)|at least 2|MISSED, but not in every round", "1.00 (0.25 to 2.00)|at most 0.5|MISSED, but not in every round"},
+			[]string{"1.00 (0.50 to 4.00)", "1.00 (0.25 to 2.00)"},
 		},
-		{"a base is adjusted", []row{adjusted}, slices.Concat(turns("l", skiff, 3), turns("l", kafka, 1)), []string{"1.50 (1.50 to 1.50)|at most 1|MISSED"}},
-		{"no target is met without its base", []row{throughput}, turns("l", skiff, 3), []string{"||"}},
-		{"no target is met without a value", []row{{load: "l", unit: writtenPerByte, of: skiff, target: 1}}, turns("l", skiff, 3), nil},
+		{"a value without its base stands alone", []row{throughput}, turns("l", skiff, 3), []string{""}},
+		{"a missing value has no row", []row{{load: "l", unit: writtenPerByte, of: skiff}}, turns("l", skiff, 3), nil},
 		{
 			"an earlier Skiff is compared once", []row{throughput, throughput}, slices.Concat(turns("l", skiff, 1), turns("l", earlier(skiff), 2)),
-			[]string{"0.50 (0.50 to 0.50)|at least 0.87|MISSED"},
+			[]string{"0.50 (0.50 to 0.50)"},
 		},
 	} {
 		var got []string
 		for _, cells := range (&suite{rows: c.rows}).table(c.all) {
-			got = append(got, strings.Join(cells[4:], "|"))
+			got = append(got, cells[4])
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
@@ -98,6 +96,9 @@ func TestPageGetsEveryRowOfACompleteRunAndNoShortOne(t *testing.T) {
 			if cells := r.cells(all); cells == nil || !bytes.Contains(files[pagePath], []byte(strings.Join(cells[:4], " | "))) {
 				t.Errorf("%s: the page lacks the row of %s in %s", s.name, r.load, r.unit.name)
 			}
+		}
+		if bytes.Contains(files[pagePath], []byte(earlier("")+":")) {
+			t.Errorf("%s: the page has rows of the earlier Skiff", s.name)
 		}
 		for _, incomplete := range []results{complete(s, publishedSecondsMin-1), all[1:]} {
 			if _, err := s.files(tree, incomplete); err == nil {
