@@ -32,9 +32,8 @@ func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (Appen
 		return AppendInfo{}, err
 	}
 	l.writer.lock()
-	info, err := l.appendAsLeader(batch, h, leaderEpoch, opts)
-	l.writer.unlock()
-	return info, l.awaitFlush(info, err)
+	defer l.writer.unlock()
+	return l.appendAsLeader(batch, h, leaderEpoch, opts)
 }
 
 // parseWhole parses the first batch in b and verifies its length and checksum.
@@ -138,16 +137,7 @@ func (l *Log) writeAsLeader(batch []byte, leaderEpoch int32) (AppendInfo, error)
 // one could never catch up.
 func (l *Log) AppendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, error) {
 	l.writer.lock()
-	info, err := l.appendAsFollower(batches, leaderEpoch)
-	l.writer.unlock()
-	if info.LastOffset < info.BaseOffset {
-		return info, err
-	}
-	return info, errors.Join(err, l.awaitFlush(info, nil))
-}
-
-// appendAsFollower implements AppendAsFollower. l.writer must be held.
-func (l *Log) appendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, error) {
+	defer l.writer.unlock()
 	info := AppendInfo{BaseOffset: l.next, LastOffset: l.next - 1, MaxTimestamp: noTimestamp, LogStartOffset: l.view.Load().start}
 	if err := l.writable(); err != nil {
 		return info, err
@@ -242,8 +232,6 @@ func (l *Log) write(batches []byte, headers []recordbatch.Header) error {
 //
 //	writer stores   epochs, transactions and indexes -> segment size -> end offset
 //	reader loads    end offset -> view -> segment size
-//
-// With FlushBatch the last step is left to flush, so l.next can be ahead of l.end.
 func (l *Log) commit(active *segment, batches []byte, headers []recordbatch.Header) {
 	if invariants.Enabled {
 		l.assertAppend(headers)
@@ -265,18 +253,5 @@ func (l *Log) commit(active *segment, batches []byte, headers []recordbatch.Head
 	l.untouched.Store(false)
 	l.next = headers[len(headers)-1].NextOffset()
 	active.size.Store(position)
-	if l.opts.Flush == FlushNone {
-		l.end.Store(l.next)
-	}
-}
-
-// awaitFlush waits until an append is on disk if the policy is FlushBatch.
-//
-// A duplicate waits too. The original may still be waiting for its fsync, and the response to the retry acknowledges
-// the same records.
-func (l *Log) awaitFlush(info AppendInfo, err error) error {
-	if err != nil || l.opts.Flush != FlushBatch {
-		return err
-	}
-	return l.flushTo(info.LastOffset + 1)
+	l.end.Store(l.next)
 }

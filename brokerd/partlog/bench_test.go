@@ -1,6 +1,7 @@
 package partlog_test
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"runtime"
@@ -14,14 +15,14 @@ import (
 // sixteenKiB is a batch of 16 records of 1000 bytes.
 func sixteenKiB(b *testing.B) []byte { return batchOf(b, 16, 1000, clock.UnixMilli(), nil) }
 
-func benchLog(b *testing.B, flush partlog.FlushPolicy) *partlog.Log {
+func benchLog(b *testing.B) *partlog.Log {
 	b.Helper()
-	l, err := partlog.Open(b.TempDir()+"/p", partlog.Options{Flush: flush})
+	l, err := partlog.Open(b.TempDir()+"/p", partlog.Options{})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() {
-		if err := l.Delete(); err != nil {
+		if err := l.Abandon(); err != nil {
 			b.Error(err)
 		}
 	})
@@ -36,7 +37,7 @@ func benchAppend(b *testing.B, l *partlog.Log, batch []byte) {
 }
 
 func BenchmarkAppend16KiB(b *testing.B) {
-	l, batch := benchLog(b, partlog.FlushNone), sixteenKiB(b)
+	l, batch := benchLog(b), sixteenKiB(b)
 	b.SetBytes(int64(len(batch)))
 	b.ReportAllocs()
 	for b.Loop() {
@@ -45,21 +46,23 @@ func BenchmarkAppend16KiB(b *testing.B) {
 }
 
 func BenchmarkAppendFlushed16KiB(b *testing.B) {
-	l, batch := benchLog(b, partlog.FlushBatch), sixteenKiB(b)
+	l, batch := benchLog(b), sixteenKiB(b)
 	b.SetBytes(int64(len(batch)))
 	for b.Loop() {
 		benchAppend(b, l, batch)
+		wantError(b, l.Flush(), nil)
 	}
 }
 
 // BenchmarkAppendFlushedTogether has 16 appends waiting at a time.
 func BenchmarkAppendFlushedTogether(b *testing.B) {
-	l := benchLog(b, partlog.FlushBatch)
+	l := benchLog(b)
 	b.SetBytes(int64(len(sixteenKiB(b))))
 	b.SetParallelism(16)
 	b.RunParallel(func(pb *testing.PB) {
 		for batch := sixteenKiB(b); pb.Next(); {
-			if _, err := l.Append(batch, 0, partlog.AppendOptions{LogAppendTimeMs: -1}); err != nil {
+			_, err := l.Append(batch, 0, partlog.AppendOptions{LogAppendTimeMs: -1})
+			if err := errors.Join(err, l.Flush()); err != nil {
 				b.Error(err)
 				return
 			}
@@ -76,7 +79,7 @@ func BenchmarkRead(b *testing.B) {
 }
 
 func benchRead(b *testing.B, size int, sealed bool) {
-	l, batch := benchLog(b, partlog.FlushNone), sixteenKiB(b)
+	l, batch := benchLog(b), sixteenKiB(b)
 	const batches = 4096
 	for range batches {
 		benchAppend(b, l, batch)

@@ -199,7 +199,6 @@ func (l *closingLog) finish() error {
 		s.synced, s.fresh = s.size.Load(), s.log.Missing()
 	}
 	l.flushed.Store(l.next)
-	l.end.Store(l.next)
 	l.savedPoint, l.epochsSaved, l.epochsUnsaved, l.foundSynced = l.next, v.epochs, false, true
 	l.untouched.Store(true)
 	return nil

@@ -3,7 +3,6 @@ package partlog
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 )
 
 // Close flushes the log and marks it clean, so that the next Open can skip recovery. Reads in progress finish, and
@@ -23,19 +22,6 @@ func (l *Log) Close() error {
 func (l *Log) Abandon() error {
 	if err := l.closeFiles(); err != nil {
 		return fmt.Errorf("abandon %s: %w", l.dir, err)
-	}
-	return nil
-}
-
-// Delete closes the log and removes its directory.
-func (l *Log) Delete() error {
-	defer l.endCleaning()()
-	l.disk.lock()
-	defer l.disk.unlock()
-	err := l.closeFiles()
-	fsys := l.opts.FS
-	if err := errors.Join(err, fsys.RemoveAll(l.dir), fsys.SyncDir(filepath.Dir(l.dir))); err != nil {
-		return fmt.Errorf("delete %s: %w", l.dir, err)
 	}
 	return nil
 }
@@ -71,7 +57,6 @@ func (l *Log) flushAndMarkClean() error {
 		}
 		l.flushed.Store(l.next)
 	}
-	l.end.Store(l.next)
 	if err := errors.Join(l.dropJournalMark(), l.saveAll()); err != nil {
 		return fmt.Errorf("close %s: %w", l.dir, err)
 	}

@@ -101,13 +101,12 @@ func TestAppendsThatWaitShareAnFsync(t *testing.T) {
 	entered, release := make(chan struct{}, 2*writers), make(chan struct{})
 	disk := newDisk()
 	opts := options(&slowDisk{CrashFS: disk, before: func() { syncs.Add(1); entered <- struct{}{}; <-release }})
-	opts.Flush = partlog.FlushBatch
 	l := mustOpen(t, opts)
 	var wg sync.WaitGroup
 	for range writers {
 		wg.Go(func() {
 			info, err := l.Append(batchOf(t, 1, 10, 0, nil), 0, partlog.AppendOptions{})
-			if err != nil || l.FlushedOffset() <= info.LastOffset || l.EndOffset() <= info.LastOffset {
+			if err = errors.Join(err, l.Flush()); err != nil || l.FlushedOffset() <= info.LastOffset || l.EndOffset() <= info.LastOffset {
 				t.Errorf("%+v %v: flushed up to %d, ends at %d", info, err, l.FlushedOffset(), l.EndOffset())
 			}
 		})
@@ -119,8 +118,8 @@ func TestAppendsThatWaitShareAnFsync(t *testing.T) {
 			t.Fatal("writers wait for the fsync before they write")
 		}
 	}
-	if l.EndOffset() != 0 {
-		t.Fatalf("ends at %d before anything is on disk", l.EndOffset())
+	if l.DurableOffset() != 0 {
+		t.Fatalf("durable up to %d before anything is on disk", l.DurableOffset())
 	}
 	close(release)
 	wg.Wait()

@@ -34,6 +34,8 @@ type story struct {
 	seq  int32
 	// full is true if the disk has no space for small files. A closed log may then need recovery.
 	full bool
+	// flushEach is true if a flush follows each append, as in a durable partition.
+	flushEach bool
 }
 
 func (s *story) finishStep() {
@@ -49,10 +51,9 @@ func (s *story) append(n int, epoch int32) error {
 	}
 	s.seq += int32(n)
 	s.h.end += int64(n)
-	if s.opts.Flush == partlog.FlushBatch {
-		s.h.flushed = s.h.end
+	if s.finishStep(); s.flushEach {
+		return s.flush()
 	}
-	s.finishStep()
 	return nil
 }
 
@@ -184,10 +185,10 @@ func (s *story) steps() []func() error {
 }
 
 // tell runs the steps on fsys until they are done or one fails.
-func tell(t testing.TB, fsys *partlogtest.CrashFS, flush partlog.FlushPolicy) (*story, error) {
+func tell(t testing.TB, fsys *partlogtest.CrashFS, flush bool) (*story, error) {
 	opts := options(fsys)
-	opts.SegmentBytes, opts.IndexIntervalBytes, opts.Flush = 500, 100, flush
-	s := &story{t: t, opts: opts}
+	opts.SegmentBytes, opts.IndexIntervalBytes = 500, 100
+	s := &story{t: t, opts: opts, flushEach: flush}
 	l, err := partlog.Open(dir, opts)
 	if err != nil {
 		return s, err
@@ -311,7 +312,7 @@ func goOn(t testing.TB, l *partlog.Log, opts partlog.Options, before [][]byte) {
 // (I17).
 func TestCrashAtEveryWrite(t *testing.T) {
 	t.Parallel()
-	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
+	for name, flush := range map[string]bool{"few flushes": false, "a flush after each append": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			whole := partlogtest.New()
@@ -328,7 +329,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 	}
 }
 
-func crashAt(t *testing.T, cut int, flush partlog.FlushPolicy) {
+func crashAt(t *testing.T, cut int, flush bool) {
 	fsys := partlogtest.New()
 	fsys.CutAfter(cut)
 	s, err := tell(t, fsys, flush)
@@ -351,7 +352,7 @@ func TestAPowerCutAfterAKillAtEveryWrite(t *testing.T) {
 	for cut, done := 0, false; !done; cut++ {
 		fsys := partlogtest.New()
 		fsys.CutAfter(cut)
-		s, err := tell(t, fsys, partlog.FlushNone)
+		s, err := tell(t, fsys, false)
 		done = err == nil
 		t.Run(fmt.Sprintf("before change %d", cut), func(t *testing.T) {
 			disk, opts := fsys.Kill(), s.opts

@@ -89,28 +89,17 @@ func checkFailed(t *testing.T, l *partlog.Log) {
 
 // After a failed fsync the kernel may mark dirty pages as clean, so a successful retry proves nothing.
 func TestFailedFsyncFailsTheLog(t *testing.T) {
-	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
-		t.Run(name, func(t *testing.T) {
-			disk := newDisk()
-			opts := options(disk)
-			opts.Flush = flush
-			l := mustOpen(t, opts)
-			fill(t, l, 2, 0)
-			disk.Hook(failing("sync", ".log"))
-			_, err := l.Append(batchOf(t, 2, 40, 0, nil), 0, partlog.AppendOptions{})
-			if flush == partlog.FlushNone {
-				if err != nil {
-					t.Fatal(err)
-				}
-				err = l.Flush()
-			}
-			wantError(t, err, partlog.ErrStorage)
-			disk.Hook(nil)
-			checkFailed(t, l)
-			if flush == partlog.FlushBatch && l.EndOffset() != 4 {
-				t.Fatalf("what is not on disk can be read: ends at %d", l.EndOffset())
-			}
-		})
+	disk := newDisk()
+	l := mustOpen(t, options(disk))
+	fill(t, l, 2, 0)
+	wantError(t, l.Flush(), nil)
+	disk.Hook(failing("sync", ".log"))
+	mustAppend(t, l, batchOf(t, 2, 40, 0, nil), 0)
+	wantError(t, l.Flush(), partlog.ErrStorage)
+	disk.Hook(nil)
+	checkFailed(t, l)
+	if l.DurableOffset() != 4 {
+		t.Fatalf("the durable offset is %d after a failed fsync, want 4", l.DurableOffset())
 	}
 }
 
@@ -118,7 +107,7 @@ func TestFailedFsyncFailsTheLog(t *testing.T) {
 func TestFaultAtEveryChange(t *testing.T) {
 	t.Parallel()
 	whole := partlogtest.New()
-	if _, err := tell(t, whole, partlog.FlushNone); err != nil {
+	if _, err := tell(t, whole, false); err != nil {
 		t.Fatal(err)
 	}
 	for n := range whole.Ops() {
@@ -130,7 +119,7 @@ func TestFaultAtEveryChange(t *testing.T) {
 			}
 			return nil
 		})
-		s, err := tell(t, fsys, partlog.FlushNone)
+		s, err := tell(t, fsys, false)
 		if err == nil {
 			continue // a change that nothing depends on
 		}

@@ -1,7 +1,6 @@
 package partlog
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -17,9 +16,6 @@ const checkpointBytes = 64 << 20
 // startFlushBytesMax is the most unsynced data for which StartFlush does anything. Starting a large write can block.
 const startFlushBytesMax = 256 << 10
 
-// errTruncated is returned when a truncation removed the records that a caller wanted to flush.
-var errTruncated = errors.New("truncated before the flush")
-
 // Flush makes all earlier appends durable, except those that a truncation removes meanwhile. Concurrent calls share one
 // fsync.
 //
@@ -33,10 +29,7 @@ func (l *Log) Flush() error {
 	if err != nil {
 		return err
 	}
-	if err := l.flushTo(next); !errors.Is(err, errTruncated) {
-		return err
-	}
-	return nil
+	return l.flushTo(next)
 }
 
 // StartFlush starts to write the latest appends to disk, and does not wait. It makes nothing durable. It only makes the
@@ -67,8 +60,8 @@ func (l *Log) startWrite(unsyncedMax int64) {
 	})
 }
 
-// flushTo returns once all offsets below target are on disk. It checks again after acquiring l.disk, because the
-// previous holder's fsync often covers target already (group commit).
+// flushTo returns once all offsets below target are on disk or truncated. It checks again after acquiring l.disk,
+// because the previous holder's fsync often covers target already (group commit).
 //
 // For example, three appends need two fsyncs:
 //
@@ -87,13 +80,7 @@ func (l *Log) flushTo(target int64) error {
 	if l.flushed.Load() >= target {
 		return nil
 	}
-	if err := l.flush(); err != nil {
-		return err
-	}
-	if l.flushed.Load() < target {
-		return fmt.Errorf("%w: %s below offset %d: %w", ErrStorage, l.dir, target, errTruncated)
-	}
-	return nil
+	return l.flush()
 }
 
 // flush makes all written batches durable. Appends continue during the fsync, so it records the sizes first and counts
@@ -116,9 +103,6 @@ func (l *Log) flush() error {
 	l.writer.lock()
 	if m, active := l.mark.Load(), v.active(); m != nil && !active.fresh {
 		m.advance(active, sizes[len(sizes)-1], target)
-	}
-	if l.opts.Flush == FlushBatch && l.failure.Load() == nil {
-		l.end.Store(target)
 	}
 	l.writer.unlock()
 	return nil

@@ -90,12 +90,7 @@ func (m *journalMark) advance(s *segment, size, offset int64) {
 }
 
 // flushCommitted flushes the records that only the journal protects. A log that was closed has done so.
-func (l *Log) flushCommitted() error {
-	if err := l.flushTo(l.journaled.Load()); !errors.Is(err, errTruncated) {
-		return err
-	}
-	return nil
-}
+func (l *Log) flushCommitted() error { return l.flushTo(l.journaled.Load()) }
 
 // maybeJoinJournal creates a journal mark and flushes the log, unless it has a mark. Without space or a file descriptor
 // the log stays outside the journal.

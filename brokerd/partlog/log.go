@@ -18,8 +18,7 @@ const logSuffix = ".log"
 //   - disk is held for slow file operations: flush, truncation, retention and close.
 //   - writer is held to append and to publish a new view.
 //
-// With a single lock, every append would wait for any running fsync. Here an append needs only writer. With FlushBatch
-// it waits for disk after releasing writer, so concurrent appends share an fsync.
+// With a single lock, every append would wait for any running fsync. Here an append needs only writer.
 //
 // Readers take no lock unless they overlap with a truncation, or raise a file's mark; see Log.readConsistent and sent.go.
 type Log struct {
@@ -69,7 +68,7 @@ type Log struct {
 	// mark is nil unless the log may use a journal. It changes only under both disk and writer.
 	mark atomic.Pointer[journalMark]
 
-	// next is the offset of the next batch. writer guards next, blank, producers and snapshot.
+	// next is end, for the holder of writer. writer guards next, blank, producers and snapshot.
 	next int64
 	// blank is true while the log has no files; see blank.go.
 	blank     bool
@@ -109,8 +108,7 @@ func (l *Log) Dir() string { return l.dir }
 // StartOffset returns the log start offset, the first offset that can be read.
 func (l *Log) StartOffset() int64 { return l.view.Load().start }
 
-// EndOffset returns the log end offset, one past the last readable record. With FlushBatch, records become readable
-// only once they are on disk.
+// EndOffset returns the log end offset, one past the last readable record.
 func (l *Log) EndOffset() int64 { return l.end.Load() }
 
 // FlushedOffset returns the offset below which the segments are known to be on disk. See also DurableOffset.

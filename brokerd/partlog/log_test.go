@@ -329,20 +329,6 @@ func TestClosedLogSaysSo(t *testing.T) {
 	}
 }
 
-func TestDeleteLeavesNothing(t *testing.T) {
-	disk := newDisk()
-	l := mustOpen(t, small(disk))
-	fill(t, l, 10, 0)
-	if err := l.Delete(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := disk.ReadDir(dir); !errors.Is(err, fs.ErrNotExist) || disk.OpenFiles() != 0 {
-		t.Fatalf("%v, %d files open", err, disk.OpenFiles())
-	}
-	_, err := l.Append(batchOf(t, 1, 1, 0, nil), 0, partlog.AppendOptions{})
-	wantError(t, err, partlog.ErrClosed)
-}
-
 func TestSegmentsRollByAge(t *testing.T) {
 	opts := small(newDisk())
 	now := clock
@@ -448,7 +434,7 @@ func TestRealDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Delete(); err != nil {
+	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -38,13 +38,7 @@ type lastMarker struct {
 // ErrClosed and ErrStorage.
 func (l *Log) AppendMarker(m recordbatch.Marker, leaderEpoch int32, from MarkerSource) (AppendInfo, error) {
 	l.writer.lock()
-	info, err := l.appendMarker(m, leaderEpoch, from)
-	l.writer.unlock()
-	return info, l.awaitFlush(info, err)
-}
-
-// appendMarker implements AppendMarker. l.writer must be held.
-func (l *Log) appendMarker(m recordbatch.Marker, leaderEpoch int32, from MarkerSource) (AppendInfo, error) {
+	defer l.writer.unlock()
 	if err := l.checkLeaderEpoch(leaderEpoch); err != nil {
 		return AppendInfo{}, err
 	}

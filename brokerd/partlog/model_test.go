@@ -360,12 +360,12 @@ func (mc *machine) Check(t *rapid.T) {
 // TestLogIsAListOfBatches runs random operations on a log and on a list.
 func TestLogIsAListOfBatches(t *testing.T) {
 	t.Parallel()
-	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
+	for name, flush := range map[string]bool{"few flushes": false, "a flush after each step": true} {
 		t.Run(name, func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				mc := &machine{t: t, disk: partlogtest.New()}
 				mc.opts = options(mc.disk)
-				mc.opts.SegmentBytes, mc.opts.IndexIntervalBytes, mc.opts.Flush = 700, 150, flush
+				mc.opts.SegmentBytes, mc.opts.IndexIntervalBytes = 700, 150
 				mc.log = mustOpen(t, mc.opts)
 				actions := map[string]func(*rapid.T){
 					"append": mc.Append, "append again": mc.Append, "idempotent": mc.AppendIdempotent, "repeat": mc.Repeat,
@@ -374,7 +374,15 @@ func TestLogIsAListOfBatches(t *testing.T) {
 					"power cut": mc.PowerCut, "read": mc.ReadSomewhere, "time": mc.LookUpTime, "": mc.Check,
 				}
 				for name, action := range actions {
-					actions[name] = func(t *rapid.T) { mc.t = t; action(t) }
+					actions[name] = func(t *rapid.T) {
+						mc.t = t
+						if action(t); !flush {
+							return
+						}
+						if err := mc.log.Flush(); err != nil {
+							t.Fatalf("flush: %v", err)
+						}
+					}
 				}
 				t.Repeat(actions)
 			})

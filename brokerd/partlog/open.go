@@ -101,10 +101,6 @@ func (l *Log) load(names []string) error {
 	if err == nil && slices.Contains(names, DamagedName) {
 		err = l.loadDamage()
 	}
-	if err == nil && l.opts.Flush == FlushBatch {
-		// After a process crash, the last batches may be only in the page cache.
-		err = l.flushTo(l.next)
-	}
 	if err != nil {
 		for _, s := range c.segments {
 			err = errors.Join(err, s.close())

@@ -18,18 +18,6 @@ const (
 	defaultMaxProducers       = 1 << 16
 )
 
-// FlushPolicy says when an append is followed by an fsync.
-type FlushPolicy int
-
-const (
-	// FlushNone leaves flushing to the operating system, as Kafka does: an
-	// appended batch survives a kill of the process but not a power cut.
-	FlushNone FlushPolicy = iota
-	// FlushBatch makes an append return, and the end offset move, only once
-	// the batch is on disk. Appends that wait at the same time share an fsync.
-	FlushBatch
-)
-
 // Options configures a log. A zero field selects the default.
 type Options struct {
 	// FS is the file system. The default is OSFS.
@@ -45,8 +33,6 @@ type Options struct {
 	IndexIntervalBytes int
 	// MaxBatchBytes bounds one record batch, written or read.
 	MaxBatchBytes int
-	// Flush says when an append reaches the disk.
-	Flush FlushPolicy
 	// ProducerExpiration is how long an idle idempotent producer is
 	// remembered; MaxProducers bounds how many are. A producer with an open transaction is never forgotten.
 	ProducerExpiration time.Duration

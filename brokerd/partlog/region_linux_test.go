@@ -58,6 +58,8 @@ func (x *realLog) fill(n int, letter string) {
 	}
 }
 
+func (x *realLog) delete() { x.must(errors.Join(x.l.Close(), os.RemoveAll(x.path))) }
+
 func (x *realLog) firstFile() string { return filepath.Join(x.path, "00000000000000000000.log") }
 
 // region returns the batches below upTo as a region, and a copy of them.
@@ -127,7 +129,7 @@ func TestNoChangeOfTheLogReachesAStalledConsumer(t *testing.T) {
 		"a new start":   func(x *realLog) { x.must(x.l.TruncateFullyAndStartAt(0)) },
 		"DeleteRecords": func(x *realLog) { x.seal(); x.must(x.l.SetStartOffset(15)); x.retain() },
 		"compaction":    func(x *realLog) { x.clean() },
-		"deletion":      func(x *realLog) { x.must(x.l.Delete()); x.open() },
+		"deletion":      func(x *realLog) { x.delete(); x.open() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newRealLog(t, vfs.OSFS{})
@@ -303,7 +305,7 @@ func TestOpenRegionsAreLimited(t *testing.T) {
 	x.wantCopy("I20: above the limit")
 	regions[0].Close()
 	regions[0], _ = x.region(8)
-	x.must(x.l.Delete())
+	x.delete()
 	for _, region := range regions {
 		region.Close()
 	}

@@ -145,7 +145,7 @@ func (l *Log) rollExpired(v *view, end int64) (int, error) {
 	if err := l.writable(); err != nil {
 		return 0, err
 	}
-	if l.view.Load() != v || l.next != end || l.next != l.flushed.Load() && l.opts.Flush == FlushBatch {
+	if l.view.Load() != v || l.next != end {
 		return len(v.segments) - 1, nil
 	}
 	_, err := l.roll()

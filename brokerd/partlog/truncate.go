@@ -154,12 +154,6 @@ func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 	if err := last.cutTo(position); err != nil {
 		return err
 	}
-	if l.opts.Flush == FlushBatch {
-		if err := l.syncSegments(kept, sizesOf(kept)); err != nil {
-			return err
-		}
-		l.flushed.Store(end)
-	}
 	if err := l.loadProducers(l.view.Load(), end); err != nil {
 		return err
 	}

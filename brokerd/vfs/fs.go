@@ -22,8 +22,6 @@ type FS interface {
 	Rename(oldName, newName string) error
 	// Remove unlinks a file; durable only after SyncDir.
 	Remove(name string) error
-	// RemoveAll removes a directory and its contents.
-	RemoveAll(dir string) error
 	// SyncDir makes the names in dir durable.
 	SyncDir(dir string) error
 }
@@ -119,9 +117,6 @@ func (OSFS) Rename(oldName, newName string) error { return os.Rename(oldName, ne
 
 // Remove implements FS.
 func (OSFS) Remove(name string) error { return os.Remove(name) }
-
-// RemoveAll implements FS.
-func (OSFS) RemoveAll(dir string) error { return os.RemoveAll(dir) }
 
 // SyncDir implements FS.
 func (OSFS) SyncDir(dir string) error {

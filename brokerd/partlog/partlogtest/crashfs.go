@@ -373,7 +373,7 @@ func (c *CrashFS) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll implements vfs.FS.
+// RemoveAll removes a directory and its contents.
 func (c *CrashFS) RemoveAll(dir string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
