@@ -113,7 +113,7 @@ func (l *Log) listAborted(v *view, info ReadInfo, region span) ([]AbortedTxn, er
 }
 
 // abortsOf returns the index of segment number i. On first use it verifies the file, and rebuilds the index if the file
-// is missing, stale or damaged. The offset index says whether the segment needs the file, so a lost one is never taken
+// is missing, stale or damaged. The segment's index says whether the segment needs the file, so a lost one is never taken
 // for "no aborts".
 func (l *Log) abortsOf(v *view, i int) (*abortIndex, error) {
 	s := v.segments[i]

@@ -165,9 +165,8 @@ func (l *closingLog) writeState() (err error) {
 			write(segmentFile(l.dir, s.base, abortedSuffix), sealEnvelope(abortedMagic, x.encode(s.base, s.size.Load())))
 		}
 		if s.index.Load() != nil {
-			offsets, times := encodeIndex(s.currentIndex())
-			write(segmentFile(l.dir, s.base, indexSuffix), offsets)
-			write(segmentFile(l.dir, s.base, timeIndexSuffix), times)
+			x, head := s.currentIndex()
+			write(segmentFile(l.dir, s.base, indexSuffix), sealEnvelope(indexMagic, x.encode(head)))
 		}
 	}
 	// An intact snapshot stays. It may be the only trace of deleted batches, so it cannot be rebuilt.

@@ -121,7 +121,7 @@ func TestPrepareCloseWritesTwoFilesForATinyLog(t *testing.T) {
 
 // The disk fills up in the middle of each file in turn. Close then does the work.
 func TestPrepareCloseOnAFullDisk(t *testing.T) {
-	for _, file := range []string{".index", ".timeindex", ".snapshot", "leader-epochs", "partition.meta"} {
+	for _, file := range []string{".index", ".snapshot", "leader-epochs", "partition.meta"} {
 		disk := newDisk()
 		s := &story{t: t, opts: small(disk), l: mustOpen(t, small(disk))}
 		wantError(t, errors.Join(s.append(2, 1), s.reopen(), s.append(2, 2)), nil)

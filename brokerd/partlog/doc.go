@@ -55,8 +55,7 @@
 //	cut                   recovery has cut the log, and it must not be elected  damage.go
 //	damaged               an offset that cannot be read                         damage.go
 //	000.log               a sealed segment with offsets 0 to 499                segment.go
-//	000.index             offset -> file position                               index.go
-//	000.timeindex         timestamp -> offset                                   index.go
+//	000.index             offset, timestamp -> file position                    index.go
 //	000.aborted           its aborted transactions, if it is transactional      aborts_file.go
 //	500.snapshot          the producer state after offset 499                   producers_snapshot.go
 //	500.log               the active segment; its index is in memory

@@ -27,7 +27,7 @@ func dump(t *testing.T, fsys vfs.FS) string {
 }
 
 // golden compares the files of a closed log with a golden file, and returns a disk with the golden content. Never change
-// a golden file: data directories with that content exist.
+// a golden file after a release: data directories with that content exist.
 func golden(t *testing.T, fsys vfs.FS, name string) vfs.FS {
 	t.Helper()
 	want, err := os.ReadFile("testdata/golden/" + name)
@@ -46,8 +46,6 @@ func golden(t *testing.T, fsys vfs.FS, name string) vfs.FS {
 	return disk
 }
 
-// The golden file is from the last build without transactions. So that build can still open such a log, and this build
-// opens its logs.
 func TestALogWithoutTransactionsKeepsItsFormats(t *testing.T) {
 	opts := options(newDisk())
 	opts.SegmentBytes, opts.IndexIntervalBytes = 250, 100

@@ -3,7 +3,6 @@ package partlog
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 	"path/filepath"
 	"sort"
 
@@ -13,23 +12,15 @@ import (
 )
 
 const (
-	indexSuffix     = ".index"
-	timeIndexSuffix = ".timeindex"
-	indexMagic      = "SKOI"
-	timeIndexMagic  = "SKTI"
-	// timeIndexVersion is the current format of the time index.
-	timeIndexVersion = 2
-	// indexTxnVersion is the version of the offset index of a segment with transactional batches. It says that the
-	// segment needs an index of aborted transactions. The payload is that of version 1, which other segments keep.
-	indexTxnVersion = 2
-	// indexHeadBytes is the encoded size of indexHead.
-	indexHeadBytes      = 32
-	indexEntryBytes     = 8
-	timeIndexEntryBytes = 12
+	indexSuffix = ".index"
+	indexMagic  = "SKSI"
+	// indexHeadBytes and indexEntryBytes are the encoded sizes of indexHead and indexEntry.
+	indexHeadBytes  = 33
+	indexEntryBytes = 16
 )
 
 // indexSuffixes name the files that are derived from a segment, and are deleted with it.
-var indexSuffixes = []string{indexSuffix, timeIndexSuffix, abortedSuffix}
+var indexSuffixes = []string{indexSuffix, abortedSuffix}
 
 // indexEntry holds the file position of a batch. The index is sparse, with one entry per Options.IndexIntervalBytes. A
 // lookup finds the nearest earlier entry and scans from there. The first batch has no entry.
@@ -61,102 +52,70 @@ type indexEntry struct {
 // Sharing is safe because entries are only appended, and a reader stays within the length of its own slice.
 type index struct {
 	entries []indexEntry
-	// transactional is true if the offset index has indexTxnVersion. It is set only to read and write the files.
-	transactional bool
 }
 
 // noEntries is the index of every segment that is smaller than one interval.
 var noEntries = &index{}
 
-// floorOffset returns the last entry that is at or before the relative offset, and below the position limit, without its
-// timestamp. It returns the start of the segment if no such entry exists.
-func floorOffset(n int, at func(i int) (relative, position uint32), relative, limit int64) (e indexEntry) {
-	above := sort.Search(n, func(i int) bool { r, position := at(i); return int64(r) > relative || int64(position) >= limit })
-	if above > 0 {
-		e.relative, e.position = at(above - 1)
-	}
-	return e
-}
-
-func (x *index) seekOffset(relative, limit int64) indexEntry {
-	return floorOffset(len(x.entries), func(i int) (uint32, uint32) {
-		return x.entries[i].relative, x.entries[i].position
-	}, relative, limit)
-}
-
-// seekTime returns the last indexed position that has only timestamps below ts before it.
-func (x *index) seekTime(ts int64) int64 {
-	above := sort.Search(len(x.entries), func(i int) bool { return x.entries[i].newestBefore >= ts })
+// lastEntry returns the last of n entries that is early enough, or the start of the segment if there is none.
+func lastEntry(n int, at func(i int) indexEntry, early func(indexEntry) bool) indexEntry {
+	above := sort.Search(n, func(i int) bool { return !early(at(i)) })
 	if above == 0 {
-		return 0
+		return indexEntry{}
 	}
-	return int64(x.entries[above-1].position)
+	return at(above - 1)
 }
 
-// indexHead is the header of both index files. Reads use an index only if base and logBytes match the segment.
+func (x *index) seek(early func(indexEntry) bool) indexEntry {
+	return lastEntry(len(x.entries), func(i int) indexEntry { return x.entries[i] }, early)
+}
+
+// indexHead is the header of an index file. Reads use an index only if base and logBytes match the segment.
 //
-// Close and checkpoints save the index of the active segment. Later appends leave those files alone, so their checksums
-// are valid but their logBytes is too small. Only recovery uses them then (resume.go).
+// Close and checkpoints save the index of the active segment. Later appends leave that file alone, so its checksum is
+// valid but its logBytes is too small. Only recovery uses it then (resume.go).
 type indexHead struct {
 	base, logBytes       int64
 	newest, newestOffset int64
+	// transactional says that the segment needs an index of aborted transactions.
+	transactional bool
 }
 
-func (head indexHead) encode(capacity int) []byte {
-	out := make([]byte, 0, indexHeadBytes+capacity)
+func (x *index) encode(head indexHead) []byte {
+	be := binary.BigEndian
+	out := make([]byte, 0, indexHeadBytes+len(x.entries)*indexEntryBytes)
 	for _, v := range [...]int64{head.base, head.logBytes, head.newest, head.newestOffset} {
-		out = binary.BigEndian.AppendUint64(out, uint64(v))
+		out = be.AppendUint64(out, uint64(v))
 	}
-	return out
-}
-
-func decodeIndexHead(b []byte) indexHead {
-	be := binary.BigEndian
-	return indexHead{int64(be.Uint64(b)), int64(be.Uint64(b[8:])), int64(be.Uint64(b[16:])), int64(be.Uint64(b[24:]))}
-}
-
-func (x *index) encodeOffsets(head indexHead) []byte {
-	out := head.encode(len(x.entries) * indexEntryBytes)
+	if out = append(out, 0); head.transactional {
+		out[indexHeadBytes-1] = 1
+	}
 	for _, e := range x.entries {
-		out = binary.BigEndian.AppendUint32(out, e.relative)
-		out = binary.BigEndian.AppendUint32(out, e.position)
+		out = be.AppendUint64(be.AppendUint32(be.AppendUint32(out, e.relative), e.position), uint64(e.newestBefore))
 	}
 	return out
 }
 
-func (x *index) encodeTimes(head indexHead) []byte {
-	out := head.encode(len(x.entries) * timeIndexEntryBytes)
-	for _, e := range x.entries {
-		out = binary.BigEndian.AppendUint64(out, uint64(e.newestBefore))
-		out = binary.BigEndian.AppendUint32(out, e.relative)
-	}
-	return out
-}
-
-// decodeIndex decodes the bodies of the offset index and the time index, and checks that they match.
-func decodeIndex(offsets, times []byte) (*index, indexHead, error) {
-	if len(offsets) < indexHeadBytes || len(times) < indexHeadBytes || decodeIndexHead(offsets) != decodeIndexHead(times) {
-		return nil, indexHead{}, fmt.Errorf("%w: offset index and time index do not match", disk.ErrDamaged)
-	}
-	head := decodeIndexHead(offsets)
-	offsets, times = offsets[indexHeadBytes:], times[indexHeadBytes:]
-	n := len(offsets) / indexEntryBytes
-	if len(offsets) != n*indexEntryBytes || len(times) != n*timeIndexEntryBytes {
-		return nil, indexHead{}, fmt.Errorf("%w: offset index (%d bytes) and time index (%d bytes) have different entry counts", disk.ErrDamaged, len(offsets), len(times))
-	}
-	entries := make([]indexEntry, n)
+func decodeIndexEntry(b []byte) indexEntry {
 	be := binary.BigEndian
+	return indexEntry{relative: be.Uint32(b), position: be.Uint32(b[4:]), newestBefore: int64(be.Uint64(b[8:]))}
+}
+
+func decodeIndex(b []byte) (*index, indexHead, error) {
+	if len(b) < indexHeadBytes || (len(b)-indexHeadBytes)%indexEntryBytes != 0 {
+		return nil, indexHead{}, fmt.Errorf("%w: an index cannot have %d bytes", disk.ErrDamaged, len(b))
+	}
+	field := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[8*i:])) }
+	head := indexHead{field(0), field(1), field(2), field(3), b[indexHeadBytes-1] != 0}
+	entries := make([]indexEntry, (len(b)-indexHeadBytes)/indexEntryBytes)
 	for i := range entries {
-		entries[i] = indexEntry{
-			relative:     be.Uint32(offsets[i*indexEntryBytes:]),
-			position:     be.Uint32(offsets[i*indexEntryBytes+4:]),
-			newestBefore: int64(be.Uint64(times[i*timeIndexEntryBytes:])),
-		}
-		sorted := i == 0 || entries[i].relative > entries[i-1].relative && entries[i].position > entries[i-1].position &&
-			entries[i].newestBefore >= entries[i-1].newestBefore
-		if !sorted || int64(entries[i].position) >= head.logBytes || be.Uint32(times[i*timeIndexEntryBytes+8:]) != entries[i].relative {
+		e := decodeIndexEntry(b[indexHeadBytes+i*indexEntryBytes:])
+		sorted := i == 0 || e.relative > entries[i-1].relative && e.position > entries[i-1].position &&
+			e.newestBefore >= entries[i-1].newestBefore
+		if !sorted || int64(e.position) >= head.logBytes {
 			return nil, indexHead{}, fmt.Errorf("%w: entry %d is out of order", disk.ErrDamaged, i)
 		}
+		entries[i] = e
 	}
 	return &index{entries: entries}, head, nil
 }
@@ -165,20 +124,12 @@ func segmentFile(dir string, base int64, suffix string) string {
 	return filepath.Join(dir, fmt.Sprintf("%020d%s", base, suffix))
 }
 
-func readIndexFiles(fsys vfs.FS, dir string, base int64) (*index, indexHead, error) {
-	version, offsets, err := readVersioned(fsys, segmentFile(dir, base, indexSuffix), indexMagic)
+func readIndexFile(fsys vfs.FS, dir string, base int64) (*index, indexHead, error) {
+	body, err := readSmallFile(fsys, segmentFile(dir, base, indexSuffix), indexMagic)
 	if err != nil {
 		return nil, indexHead{}, err
 	}
-	_, times, err := readVersioned(fsys, segmentFile(dir, base, timeIndexSuffix), timeIndexMagic)
-	if err != nil {
-		return nil, indexHead{}, err
-	}
-	x, head, err := decodeIndex(offsets, times)
-	if err == nil {
-		x.transactional = version == indexTxnVersion
-	}
-	return x, head, err
+	return decodeIndex(body)
 }
 
 // indexBuilder builds an index from batches in log order.
@@ -207,41 +158,25 @@ func (b *indexBuilder) add(h recordbatch.Header, position int64) {
 	}
 }
 
-// seekOffset is like index.seekOffset, but searches the file. Old segments therefore need no memory for their index.
-func (f *indexFiles) seekOffset(relative int64) (at indexEntry, err error) {
-	file, err := f.offsets.Acquire()
+// indexFile is the verified index file of a sealed segment.
+type indexFile struct {
+	handle  *vfs.Handle
+	entries int
+}
+
+// seek is like index.seek, but searches the file. Old segments therefore need no memory for their index.
+func (f *indexFile) seek(early func(indexEntry) bool) (found indexEntry, err error) {
+	file, err := f.handle.Acquire()
 	if err != nil {
-		return at, err
+		return found, err
 	}
-	defer f.offsets.Release()
+	defer f.handle.Release()
 	var b [indexEntryBytes]byte
-	at = floorOffset(f.entries, func(i int) (uint32, uint32) {
+	found = lastEntry(f.entries, func(i int) indexEntry {
 		if e := readFull(file, b[:], disk.SealBytes+indexHeadBytes+int64(i)*indexEntryBytes); e != nil {
 			err = e
 		}
-		return binary.BigEndian.Uint32(b[:]), binary.BigEndian.Uint32(b[4:])
-	}, relative, math.MaxInt64)
-	return at, err
-}
-
-// seekTime is like index.seekTime, but searches the file and returns a relative offset.
-func (f *indexFiles) seekTime(ts int64) (relative int64, err error) {
-	file, err := f.times.Acquire()
-	if err != nil {
-		return 0, err
-	}
-	defer f.times.Release()
-	var b [timeIndexEntryBytes]byte
-	at := func(i int) (newestBefore, relative int64) {
-		if e := readFull(file, b[:], disk.SealBytes+indexHeadBytes+int64(i)*timeIndexEntryBytes); e != nil {
-			err = e
-		}
-		return int64(binary.BigEndian.Uint64(b[:])), int64(binary.BigEndian.Uint32(b[8:]))
-	}
-	above := sort.Search(f.entries, func(i int) bool { newest, _ := at(i); return newest >= ts })
-	if above == 0 || err != nil {
-		return 0, err
-	}
-	_, relative = at(above - 1)
-	return relative, err
+		return decodeIndexEntry(b[:])
+	}, early)
+	return found, err
 }

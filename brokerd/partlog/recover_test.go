@@ -113,7 +113,7 @@ func TestSmallFilesAreMadeAgain(t *testing.T) {
 	}
 	files := []string{
 		"partition.meta", "leader-epochs", "00000000000000000018.snapshot", "00000000000000000012.index",
-		"00000000000000000000.index", "00000000000000000000.timeindex", "00000000000000000006.timeindex",
+		"00000000000000000000.index", "00000000000000000006.index",
 	}
 	for _, file := range files {
 		for name, change := range damage {

@@ -41,7 +41,7 @@ func (l *Log) dueState(flushing bool) *savedState {
 	if flushing {
 		flushed = s.size.Load()
 	}
-	if flushed-s.savedBytes < int64(max(l.opts.IndexIntervalBytes, len(entries)*(indexEntryBytes+timeIndexEntryBytes))) {
+	if flushed-s.savedBytes < int64(max(l.opts.IndexIntervalBytes, len(entries)*indexEntryBytes)) {
 		return nil
 	}
 	x, head := s.currentIndex()
@@ -79,7 +79,7 @@ func (l *Log) saveState(state *savedState) error {
 // The prefix must end at or below the recovery point, and have a snapshot. Those two rules exclude files that outlived
 // their batches: whatever removes batches first lowers the point and deletes the snapshots.
 func (r *recovery) resume(s *segment, epochs epochHistory) bool {
-	x, head, err := readIndexFiles(s.opts.FS, s.dir, s.base)
+	x, head, err := readIndexFile(s.opts.FS, s.dir, s.base)
 	if err != nil || head.base != s.base || head.logBytes <= 0 || head.logBytes > s.size.Load() {
 		return false
 	}
@@ -88,7 +88,7 @@ func (r *recovery) resume(s *segment, epochs epochHistory) bool {
 		return false
 	}
 	aborts := noTransactions
-	if x.transactional {
+	if head.transactional {
 		if aborts, err = s.readAborts(head.logBytes); err != nil {
 			return false
 		}

@@ -164,7 +164,7 @@ func TestAPowerCutDoesNotReviveACleanMarkBesideANewerSnapshot(t *testing.T) {
 
 // Each story replaces the batches of a saved prefix with others of the same sizes and offsets, but with later timestamps.
 func TestASavedPrefixDoesNotOutliveItsBatches(t *testing.T) {
-	const index, timeIndex, snapshot = "00000000000000000000.index", "00000000000000000000.timeindex", "00000000000000000008.snapshot"
+	const index, snapshot = "00000000000000000000.index", "00000000000000000008.snapshot"
 	appendAt := func(x *txnLog, ts int64) {
 		for x.l.EndOffset() < 8 {
 			mustAppend(t, x.l, batchOf(t, 1, 3000, ts, nil), 0)
@@ -183,8 +183,8 @@ func TestASavedPrefixDoesNotOutliveItsBatches(t *testing.T) {
 			edit(t, x.disk, firstSegment, func(b []byte) []byte { return b[:7000] })
 			x.openMetered(x.disk.Kill())
 		}, []string{snapshot}, true},
-		"above the recovery point": {func(x *txnLog) { x.must(x.l.TruncateTo(2)) }, []string{index, timeIndex, snapshot}, false},
-		"an older build":           {func(x *txnLog) { x.must(x.l.TruncateTo(2)) }, []string{index, timeIndex}, true},
+		"above the recovery point": {func(x *txnLog) { x.must(x.l.TruncateTo(2)) }, []string{index, snapshot}, false},
+		"an older build":           {func(x *txnLog) { x.must(x.l.TruncateTo(2)) }, []string{index}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newTxnLog(t)
@@ -242,7 +242,7 @@ func TestCheckpointsWriteFewerIndexesThanRecords(t *testing.T) {
 	x := newTxnLog(t)
 	x.grow(4<<20, 5000)
 	x.checkpoint()
-	indexBytes := len(get(t, x.disk, "00000000000000000000.index")) + len(get(t, x.disk, "00000000000000000000.timeindex"))
+	indexBytes := len(get(t, x.disk, "00000000000000000000.index"))
 	saves, written := 0, int64(0)
 	x.disk.Hook(func(op partlogtest.Op) error {
 		if op.Kind == "rename" && strings.HasSuffix(op.Name, ".index") {

@@ -26,7 +26,7 @@ type segment struct {
 	size atomic.Int64
 	// sent is at most the mark of the file; see sent.go.
 	sent atomic.Int64
-	// index is the in-memory index. If it is nil, the index files are used.
+	// index is the in-memory index. If it is nil, the index file is used.
 	index atomic.Pointer[index]
 	// newest is the highest timestamp, and newestOffset is the base offset of the first batch with it. They are valid
 	// once index or onFile is set.
@@ -44,20 +44,14 @@ type segment struct {
 	reopened bool
 	// synced is the size at the last fsync. Log.disk guards it.
 	synced int64
-	// savedBytes is the size of the prefix that the index files describe, or 0 if that is unknown; see resume.go.
+	// savedBytes is the size of the prefix that the index file describes, or 0 if that is unknown; see resume.go.
 	// Log.disk guards it.
 	savedBytes int64
 
 	// loading is held while an index is loaded or rebuilt. Rebuilding aborts also acquires that of earlier segments.
 	loading gate
-	// onFile is nil until the index files have been verified.
-	onFile atomic.Pointer[indexFiles]
-}
-
-// indexFiles are the verified index files of a sealed segment.
-type indexFiles struct {
-	offsets, times *vfs.Handle
-	entries        int
+	// onFile is nil until the index file has been verified.
+	onFile atomic.Pointer[indexFile]
 }
 
 // newSegment returns the segment at base without opening it. If create is true, the segment is empty and has no file
@@ -160,7 +154,7 @@ func (s *segment) withFile(use func(vfs.File) error) error {
 
 // close closes the segment's files. Reads in progress can finish.
 func (s *segment) close() error {
-	return errors.Join(s.log.Drop(), s.closeIndexFiles(), s.closeAborts())
+	return errors.Join(s.log.Drop(), s.closeIndexFile(), s.closeAborts())
 }
 
 // remove closes the segment and deletes its files. If a crash leaves only the indexes, Open deletes them.

@@ -3,7 +3,6 @@ package partlog
 import (
 	"errors"
 	"io"
-	"math"
 
 	"github.com/skiffmq/skiff/brokerd/vfs"
 	"github.com/skiffmq/skiff/internal/disk"
@@ -17,27 +16,25 @@ func (s *segment) seekOffset(offset int64) (int64, error) {
 
 // seekEntry is like seekOffset, but returns the index entry.
 func (s *segment) seekEntry(offset int64) (indexEntry, error) {
-	x, files, err := s.indexes()
-	switch {
-	case err != nil:
-		return indexEntry{}, err
-	case x != nil:
-		return x.seekOffset(offset-s.base, math.MaxInt64), nil
-	}
-	return files.seekOffset(offset - s.base)
+	return s.seek(func(e indexEntry) bool { return int64(e.relative) <= offset-s.base })
 }
 
 // seekTime returns an offset before which all batches are older than ts.
 func (s *segment) seekTime(ts int64) (int64, error) {
-	x, files, err := s.indexes()
+	at, err := s.seek(func(e indexEntry) bool { return e.newestBefore < ts })
+	return s.base + int64(at.relative), err
+}
+
+// seek returns the last index entry that is early enough, or the start of the segment.
+func (s *segment) seek(early func(indexEntry) bool) (indexEntry, error) {
+	x, file, err := s.indexes()
 	switch {
 	case err != nil:
-		return 0, err
+		return indexEntry{}, err
 	case x != nil:
-		return s.base + int64(x.seekOffset(math.MaxUint32, x.seekTime(ts)+1).relative), nil
+		return x.seek(early), nil
 	}
-	relative, err := files.seekTime(ts)
-	return s.base + relative, err
+	return file.seek(early)
 }
 
 // newestTimestamp returns the newest timestamp of the segment and the base
@@ -49,32 +46,32 @@ func (s *segment) newestTimestamp() (timestamp, offset int64, err error) {
 	return s.newest.Load(), s.newestOffset.Load(), nil
 }
 
-// indexes returns either the in-memory index or the verified index files. It rebuilds a missing or damaged index from
+// indexes returns either the in-memory index or the verified index file. It rebuilds a missing or damaged index from
 // the segment. Doing this on first use keeps Open fast for logs with many segments.
 //
-//	unchecked --- files are valid ---------------------------> on file
+//	unchecked --- the file is valid -------------------------> on file
 //	    |                                                       ^   |
 //	    |                                             saveIndex |   | loadIndex, cutTo
 //	    |                                                       |   v
-//	    +-------- files are missing, stale or damaged -------> in memory
+//	    +-------- the file is missing, stale or damaged -----> in memory
 //
 // The active segment's index is always in memory. With the default interval, a segment of 1 GiB has up to 262,144
-// entries, or 4 MiB. Sealed segments use the files, so that memory does not grow with the retained data.
-func (s *segment) indexes() (*index, *indexFiles, error) {
-	if x, files := s.index.Load(), s.onFile.Load(); x != nil || files != nil {
-		return x, files, nil
+// entries, or 4 MiB. Sealed segments use the file, so that memory does not grow with the retained data.
+func (s *segment) indexes() (*index, *indexFile, error) {
+	if x, file := s.index.Load(), s.onFile.Load(); x != nil || file != nil {
+		return x, file, nil
 	}
 	s.loading.lock()
 	defer s.loading.unlock()
-	if x, files := s.index.Load(), s.onFile.Load(); x != nil || files != nil {
-		return x, files, nil
+	if x, file := s.index.Load(), s.onFile.Load(); x != nil || file != nil {
+		return x, file, nil
 	}
-	x, head, err := s.readIndexFiles()
+	x, head, err := s.readIndexFile()
 	if err == nil {
 		s.newest.Store(head.newest)
 		s.newestOffset.Store(head.newestOffset)
-		s.transactional.Store(x.transactional)
-		s.useFiles(len(x.entries))
+		s.transactional.Store(head.transactional)
+		s.useFile(len(x.entries))
 		return nil, s.onFile.Load(), nil
 	}
 	b, err := s.buildIndex()
@@ -85,21 +82,18 @@ func (s *segment) indexes() (*index, *indexFiles, error) {
 	return s.index.Load(), nil, nil
 }
 
-// readIndexFiles reads the index files and compares them with the log file.
-func (s *segment) readIndexFiles() (*index, indexHead, error) {
-	x, head, err := readIndexFiles(s.opts.FS, s.dir, s.base)
+// readIndexFile reads the index file and compares it with the log file.
+func (s *segment) readIndexFile() (*index, indexHead, error) {
+	x, head, err := readIndexFile(s.opts.FS, s.dir, s.base)
 	if err == nil && (head.base != s.base || head.logBytes != s.size.Load()) {
 		err = disk.ErrDamaged
 	}
 	return x, head, err
 }
 
-func (s *segment) useFiles(entries int) {
-	s.onFile.Store(&indexFiles{
-		offsets: vfs.NewHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, indexSuffix), false),
-		times:   vfs.NewHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, timeIndexSuffix), false),
-		entries: entries,
-	})
+func (s *segment) useFile(entries int) {
+	handle := vfs.NewHandle(s.opts.FS, s.opts.Files, segmentFile(s.dir, s.base, indexSuffix), false)
+	s.onFile.Store(&indexFile{handle: handle, entries: entries})
 }
 
 // buildIndex scans the segment and indexes it up to the first corrupt batch. Earlier batches stay readable, and a read
@@ -125,28 +119,28 @@ func (s *segment) buildIndex() (indexBuilder, error) {
 	return b, err
 }
 
-// loadIndex loads the index into memory and closes the index files, so that the segment can be modified.
+// loadIndex loads the index into memory and closes the index file, so that the segment can be modified.
 func (s *segment) loadIndex() error {
 	if s.index.Load() != nil {
 		return nil
 	}
-	x, head, err := s.readIndexFiles()
+	x, head, err := s.readIndexFile()
 	if err != nil {
 		b, err := s.buildIndex()
 		if err != nil {
 			return err
 		}
 		s.setIndex(b)
-		return s.closeIndexFiles()
+		return s.closeIndexFile()
 	}
 	s.restoreIndex(x, head)
-	return s.closeIndexFiles()
+	return s.closeIndexFile()
 }
 
-// restoreIndex publishes an index that was read from the files, so that later batches extend it.
+// restoreIndex publishes an index that was read from the file, so that later batches extend it.
 func (s *segment) restoreIndex(x *index, head indexHead) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
-	b.entries, b.newest, b.newestOffset, b.transactional = x.entries, head.newest, head.newestOffset, x.transactional
+	b.entries, b.newest, b.newestOffset, b.transactional = x.entries, head.newest, head.newestOffset, head.transactional
 	if n := len(x.entries); n > 0 {
 		b.indexedAt = int64(x.entries[n-1].position)
 	}
@@ -154,35 +148,23 @@ func (s *segment) restoreIndex(x *index, head indexHead) {
 	s.savedBytes = head.logBytes
 }
 
-// encodeIndex returns the content of the offset index and of the time index.
-func encodeIndex(x *index, head indexHead) (offsets, times []byte) {
-	version := uint32(1)
-	if x.transactional {
-		version = indexTxnVersion
-	}
-	return sealVersion(indexMagic, version, x.encodeOffsets(head)), sealEnvelope(timeIndexMagic, x.encodeTimes(head))
-}
-
 // currentIndex returns the in-memory index with its header. No append may run meanwhile.
 func (s *segment) currentIndex() (*index, indexHead) {
-	x := &index{entries: s.index.Load().entries, transactional: s.transactional.Load()}
-	return x, indexHead{s.base, s.size.Load(), s.newest.Load(), s.newestOffset.Load()}
+	head := indexHead{s.base, s.size.Load(), s.newest.Load(), s.newestOffset.Load(), s.transactional.Load()}
+	return s.index.Load(), head
 }
 
-// writeIndex writes both index files without an fsync.
+// writeIndex writes the index file without an fsync.
 func (s *segment) writeIndex(x *index, head indexHead) error {
-	offsets, times := encodeIndex(x, head)
-	if err := writeSealed(s.opts.FS, segmentFile(s.dir, s.base, indexSuffix), offsets, false); err != nil {
-		return err
-	}
-	return writeSealed(s.opts.FS, segmentFile(s.dir, s.base, timeIndexSuffix), times, false)
+	return writeSmallFile(s.opts.FS, segmentFile(s.dir, s.base, indexSuffix), indexMagic, x.encode(head), false)
 }
 
-// saveIndex writes the index files. It frees the in-memory indexes unless keep is true. Log.disk must be held.
+// saveIndex writes the index and the aborted transactions. It frees their memory unless keep is true. Log.disk must be
+// held.
 //
 // It does not sync them. If a crash damages one, its checksum fails and it is rebuilt.
 //
-// It publishes the files before it clears the in-memory index, so a concurrent reader always finds one of them.
+// It publishes the file before it clears the in-memory index, so a concurrent reader always finds one of them.
 func (s *segment) saveIndex(keep bool) error {
 	x := s.index.Load()
 	s.savedBytes = 0
@@ -193,20 +175,18 @@ func (s *segment) saveIndex(keep bool) error {
 		return err
 	}
 	if !keep {
-		s.useFiles(len(x.entries))
+		s.useFile(len(x.entries))
 		s.builder.entries = nil
 		s.index.Store(nil)
 	}
 	return nil
 }
 
-// closeIndexFiles closes the index files.
-func (s *segment) closeIndexFiles() error {
-	files := s.onFile.Swap(nil)
-	if files == nil {
-		return nil
+func (s *segment) closeIndexFile() error {
+	if file := s.onFile.Swap(nil); file != nil {
+		return file.handle.Drop()
 	}
-	return errors.Join(files.offsets.Drop(), files.times.Drop())
+	return nil
 }
 
 // dropIndexFiles durably deletes the files that are derived from the segment.

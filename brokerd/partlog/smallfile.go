@@ -20,12 +20,7 @@ const (
 
 // newestVersion returns the newest format version for a magic. Files without transactions use a lower one.
 func newestVersion(magic string) uint32 {
-	switch magic {
-	case timeIndexMagic:
-		return timeIndexVersion
-	case indexMagic:
-		return indexTxnVersion
-	case snapshotMagic:
+	if magic == snapshotMagic {
 		return snapshotTxnVersion
 	}
 	return 1

@@ -223,7 +223,7 @@ func (l *Log) markCutPending() error {
 func (s *segment) cutTo(position int64) error {
 	s.loading.lock()
 	defer s.loading.unlock()
-	if err := errors.Join(s.closeIndexFiles(), s.closeAborts()); err != nil {
+	if err := errors.Join(s.closeIndexFile(), s.closeAborts()); err != nil {
 		return err
 	}
 	s.aborts.Store(nil)

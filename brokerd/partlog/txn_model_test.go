@@ -193,7 +193,7 @@ func (m *txnModel) reopen(disk *partlogtest.CrashFS) error {
 	names, _ := disk.ReadDir(dir) // a power cut can take the directory
 	careless := m.rnd.IntN(2) == 0
 	for _, name := range names {
-		derived := slices.ContainsFunc([]string{".aborted", ".index", ".timeindex", ".snapshot"}, func(s string) bool { return len(name) > 20 && name[20:] == s })
+		derived := slices.ContainsFunc([]string{".aborted", ".index", ".snapshot"}, func(s string) bool { return len(name) > 20 && name[20:] == s })
 		if !careless || !derived || m.rnd.IntN(2) == 0 {
 			continue
 		}

@@ -181,23 +181,30 @@ func TestIndexFindsTheLastEntryBelow(t *testing.T) {
 		t.Fatalf("%d entries, newest %d at %d", len(x.entries), b.newest, b.newestOffset)
 	}
 	for relative := range int64(100) {
-		position := int64(x.seekOffset(relative, 1<<32).position)
+		position := int64(x.seek(func(e indexEntry) bool { return int64(e.relative) <= relative }).position)
 		if want := 120 * (relative / 6); position != want {
 			t.Fatalf("offset %d: position %d, want %d", relative, position, want)
 		}
 	}
 	for ts, want := range map[int64]int64{0: 0, 10: 0, 30: 120, 31: 120, 60: 240, 61: 1920} {
-		if got := x.seekTime(ts); got != want {
+		if got := int64(x.seek(func(e indexEntry) bool { return e.newestBefore < ts }).position); got != want {
 			t.Fatalf("time %d: position %d, want %d", ts, got, want)
 		}
 	}
-	head := indexHead{1000, 2000, b.newest, b.newestOffset}
-	again, gotHead, err := decodeIndex(x.encodeOffsets(head), x.encodeTimes(head))
+	head := indexHead{1000, 2000, b.newest, b.newestOffset, true}
+	again, gotHead, err := decodeIndex(x.encode(head))
 	if err != nil || gotHead != head || !slices.Equal(again.entries, x.entries) {
 		t.Fatalf("it reads back otherwise: %v", err)
 	}
-	if _, _, err := decodeIndex(x.encodeOffsets(head), x.encodeTimes(indexHead{base: 1})); !errors.Is(err, disk.ErrDamaged) {
-		t.Fatal("indexes of two segments were taken for one")
+	for name, body := range map[string][]byte{
+		"a short header":         x.encode(head)[:indexHeadBytes-1],
+		"half an entry":          x.encode(head)[:indexHeadBytes+indexEntryBytes/2],
+		"an entry after the end": x.encode(indexHead{logBytes: 1920}),
+		"a repeated entry":       (&index{entries: append(x.entries, x.entries[15])}).encode(head),
+	} {
+		if _, _, err := decodeIndex(body); !errors.Is(err, disk.ErrDamaged) {
+			t.Errorf("%s: %v, want ErrDamaged", name, err)
+		}
 	}
 }
 
