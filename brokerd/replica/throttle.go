@@ -6,99 +6,56 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// throttleDebtMax limits the delay after one large transfer. Kafka measures the rate over a similar window
-// (replication.quota.window.num).
-const throttleDebtMax = 10 * time.Second
+const (
+	// throttleDebtMax limits the delay after one large transfer. Kafka measures the rate over a similar window
+	// (replication.quota.window.num).
+	throttleDebtMax = 10 * time.Second
+	// throttlePoll is how often a follower checks that a delayed replica is still throttled. It may have joined the ISR.
+	throttlePoll = 250 * time.Millisecond
+	// copyPoll is how often a copy that waits for a place asks again, both here and at its leader.
+	copyPoll = 50 * time.Millisecond
+	// copyStep is the time for which one round of transfers pays: 128 KiB at 16 MiB/s. Producers wait while the brokers
+	// handle a transfer, so many small ones delay them less than a few large ones.
+	copyStep = 8 * time.Millisecond
+	// copyBytesMin is the unit of a transfer's size. So the size never looks like a condition; see signals.go.
+	copyBytesMin = 64 << 10
+	// copyBurst is the unused rate that copies may make up for. A longer burst would delay producers.
+	copyBurst = 2 * copyPoll
+	// copyStallMin is how long a copy keeps its place without progress, plus the time that it may wait for the rate.
+	copyStallMin = 5 * time.Second
+	// copyPenalty is how long a stalled copy cannot displace others. An urgent one would otherwise return at once.
+	copyPenalty = time.Minute
+	// notUrgent is the rank of a copy whose partition has all its replicas in sync.
+	notUrgent = math.MaxInt
+)
 
-// throttlePoll is how often a follower checks that a delayed replica is still throttled. It may have joined the ISR.
-const throttlePoll = 250 * time.Millisecond
-
-// throttle limits the replication rate of the replicas that an operator has listed, usually during a reassignment
-// (KIP-73). The size of a response is not known in advance, so a large transfer delays the next one instead of being
-// split.
+// throttles limits how fast replicas outside the ISR catch up. The leader and the follower each apply the first rule
+// that fits, with the same kind of rateLimiter:
 //
-// For example, at 1 MB/s an idle throttle lets a response of 3 MB through. The burst covers one second of that, so
-// the next transfer waits for two.
-type throttle struct {
-	// burst is the unused time that later transfers may make up for. Zero means one second.
-	burst time.Duration
-
-	mu sync.Mutex
-	// mu guards the following. rate is in bytes per second.
-	rate int64
-	// next is when the next transfer may start. It can be up to burst in the past.
-	next time.Time
-}
-
-func (t *throttle) set(rate int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.rate = rate
-}
-
-// delay returns how long the next transfer must wait. Zero or less means that it may start now.
-func (t *throttle) delay(now time.Time) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.next.Sub(now)
-}
-
-// isSet reports whether the throttle has a limit.
-func (t *throttle) isSet() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.rate != math.MaxInt64
-}
-
-// cost returns the time that bytes take at the rate, up to throttleDebtMax.
-func (t *throttle) cost(bytes int) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return time.Duration(min(float64(bytes)/float64(max(t.rate, 1)), throttleDebtMax.Seconds()) * float64(time.Second))
-}
-
-// bytesIn returns the bytes that the rate allows in d.
-func (t *throttle) bytesIn(d time.Duration) float64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return float64(t.rate) * d.Seconds()
-}
-
-// record accounts for a completed transfer.
-func (t *throttle) record(bytes int, now time.Time) {
-	cost := t.cost(bytes)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if earliest := now.Add(-cmp.Or(t.burst, time.Second)); t.next.Before(earliest) {
-		t.next = earliest
-	}
-	t.next = t.next.Add(cost)
-	if latest := now.Add(throttleDebtMax); t.next.After(latest) {
-		t.next = latest
-	}
-}
-
-// throttles holds this broker's limits on replication. Each limit has its own lock.
+//	replica                           counts against   because
+//	listed by an operator (KIP-73)    listedOut, In    Kafka's tools set it; it may also be higher than the next rate
+//	added by a reassignment: a copy   copiesOut, In    a move must not delay producers, even if no limit was set
+//	any other                         no limit         the partition lacks a replica until it has caught up
 type throttles struct {
 	self   int32
 	images *images
-	// sending and receiving throttle replication as leader and as follower.
-	sending, receiving throttle
-	// copiesOut and copiesIn pace the new replicas of reassignments, as leader and as follower.
+	// "Out" applies as the leader, and "In" as a follower. Each has its own lock.
+	listedOut, listedIn rateLimiter
 	copiesOut, copiesIn *pacer
 }
 
 // configure loads this broker's limits from the dynamic configs.
 func (t *throttles) configure(img *fsm.Image) {
 	static := t.images.static.On(t.self)
-	t.sending.set(topicconfig.ServerNumber(img, static, topicconfig.LeaderThrottledRate))
-	t.receiving.set(topicconfig.ServerNumber(img, static, topicconfig.FollowerThrottledRate))
+	t.listedOut.set(topicconfig.ServerNumber(img, static, topicconfig.LeaderThrottledRate))
+	t.listedIn.set(topicconfig.ServerNumber(img, static, topicconfig.FollowerThrottledRate))
 	rate := topicconfig.ServerNumber(img, static, topicconfig.ReassignmentRate)
 	places := int(topicconfig.ServerNumber(img, static, topicconfig.ReassignmentCopies))
 	t.copiesOut.set(rate, places)
@@ -127,8 +84,7 @@ func (p *Partition) limitsFor(follower int32) (listed, behind bool) {
 	return p.settings.LeaderThrottled.Has(p.id.Partition, l.self), behind
 }
 
-// readLimited is like Partition.read for a follower outside the ISR. A follower that must wait gets no records. Kafka's
-// throttle replaces the pacing of a copy, so that an operator can also raise the rate with it.
+// readLimited is like Partition.read for a follower outside the ISR. A follower that must wait gets no records.
 func (t *throttles) readLimited(p *Partition, f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
 	res, proposal := p.read(f, caller, readLimit{}) // records the position, which may end the pacing
 	if res.Err != nil || res.Diverging != nil {
@@ -139,10 +95,10 @@ func (t *throttles) readLimited(p *Partition, f FetchPartition, caller reader, l
 	registered, _ := t.images.latest.Load().Partition(p.id)
 	rank, isCopy := copyRank(registered, caller.replicaID)
 	switch listed, behind := p.limitsFor(caller.replicaID); {
-	case listed && t.sending.isSet():
-		if t.sending.delay(now) <= 0 {
+	case listed && t.listedOut.isSet():
+		if t.listedOut.delay(now) <= 0 {
 			res, _ = p.read(f, caller, limit)
-			t.sending.record(len(res.Records), now)
+			t.listedOut.record(len(res.Records), now)
 		}
 	case isCopy && behind:
 		if res.delay = t.copiesOut.delay(id, rank, now); res.delay <= 0 {
@@ -162,7 +118,7 @@ func (t *throttles) listedHere(p *Partition) bool {
 	p.mu.Lock()
 	named := p.settings.FollowerThrottled.Has(p.id.Partition, t.self)
 	p.mu.Unlock()
-	if !named || !t.receiving.isSet() {
+	if !named || !t.listedIn.isSet() {
 		return false
 	}
 	registered, ok := t.images.latest.Load().Partition(p.id)
@@ -195,7 +151,7 @@ func (f *fetcher) limitReceiving(a *assignment, position *FetchPartition, now ti
 			return wait
 		}
 	}
-	if wait := f.cfg.throttles.receiving.delay(now); wait > 0 && f.cfg.throttles.throttledHere(a.p) {
+	if wait := f.cfg.throttles.listedIn.delay(now); wait > 0 && f.cfg.throttles.throttledHere(a.p) {
 		return min(wait, throttlePoll)
 	}
 	return 0
@@ -208,7 +164,7 @@ func (f *fetcher) limitReceiving(a *assignment, position *FetchPartition, now ti
 // the pacing a little earlier: at the previous high watermark, or one fetch before the current one.
 func (f *fetcher) recordReceived(item fetchItem, c fetchedData) {
 	if f.cfg.throttles.throttledHere(item.p) {
-		f.cfg.throttles.receiving.record(len(c.records), time.Now())
+		f.cfg.throttles.listedIn.record(len(c.records), time.Now())
 		return
 	}
 	if f.lane != laneCopies || item.caughtUp || c.high < 0 || c.outOfRange || c.diverging != nil {
@@ -224,23 +180,55 @@ func (f *fetcher) recordReceived(item fetchItem, c fetchedData) {
 	}
 }
 
-const (
-	// copyPoll is how often a copy that waits for a place asks again, both here and at its leader.
-	copyPoll = 50 * time.Millisecond
-	// copyStep is the time for which one round of transfers pays: 128 KiB at 16 MiB/s. Producers wait while the brokers
-	// handle a transfer, so many small ones delay them less than a few large ones.
-	copyStep = 8 * time.Millisecond
-	// copyBytesMin is the unit of a transfer's size. So the size is never one of the signals, such as fetchBytesLow.
-	copyBytesMin = 64 << 10
-	// copyBurst is the unused rate that copies may make up for. A longer burst would delay producers.
-	copyBurst = 2 * copyPoll
-	// copyStallMin is how long a copy keeps its place without progress, plus the time that it may wait for the rate.
-	copyStallMin = 5 * time.Second
-	// copyPenalty is how long a stalled copy cannot displace others. An urgent one would otherwise return at once.
-	copyPenalty = time.Minute
-	// notUrgent is the rank of a copy whose partition has all its replicas in sync.
-	notUrgent = math.MaxInt
-)
+// rateLimiter limits a rate of bytes. The size of a response is not known in advance, so a large transfer delays the
+// next one instead of being split.
+//
+// For example, at 1 MB/s an idle limiter lets a response of 3 MB through. The burst covers one second of that, so
+// the next transfer waits for two.
+type rateLimiter struct {
+	// burst is the unused time that later transfers may make up for. Zero means one second.
+	burst time.Duration
+	// rate is in bytes per second.
+	rate atomic.Int64
+
+	// mu guards next, which is when the next transfer may start. It can be up to burst in the past.
+	mu   sync.Mutex
+	next time.Time
+}
+
+func (l *rateLimiter) set(rate int64) { l.rate.Store(rate) }
+
+// isSet reports whether there is a limit.
+func (l *rateLimiter) isSet() bool { return l.rate.Load() != math.MaxInt64 }
+
+// bytesIn returns the bytes that the rate allows in d.
+func (l *rateLimiter) bytesIn(d time.Duration) float64 { return float64(l.rate.Load()) * d.Seconds() }
+
+// cost returns the time that bytes take at the rate, up to throttleDebtMax.
+func (l *rateLimiter) cost(bytes int) time.Duration {
+	seconds := float64(bytes) / float64(max(l.rate.Load(), 1))
+	return time.Duration(min(seconds, throttleDebtMax.Seconds()) * float64(time.Second))
+}
+
+// delay returns how long the next transfer must wait. Zero or less means that it may start now.
+func (l *rateLimiter) delay(now time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.next.Sub(now)
+}
+
+// record accounts for a completed transfer.
+func (l *rateLimiter) record(bytes int, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if earliest := now.Add(-cmp.Or(l.burst, time.Second)); l.next.Before(earliest) {
+		l.next = earliest
+	}
+	l.next = l.next.Add(l.cost(bytes))
+	if latest := now.Add(throttleDebtMax); l.next.After(latest) {
+		l.next = latest
+	}
+}
 
 // copyID names a copy: a replica that a reassignment adds, until it has caught up with its leader.
 type copyID struct {
@@ -260,14 +248,14 @@ func copyRank(p fsm.Partition, broker int32) (rank int, isCopy bool) {
 	return notUrgent, true
 }
 
-// pacer limits the copies that a broker sends, or those that it receives (docs/internals/design/replication.md#pacing).
-// Each running copy has a place, and all share one rate. There is no queue: a copy without a place asks again.
+// pacer shares one rateLimiter among the copies that a broker sends, or among those that it receives. Each running copy
+// has a place. There is no queue: a copy without a place asks again.
 //
 // The rate limits how fast a copy gains on its leader. Records that producers add meanwhile are free, because the new
 // replica has to take that traffic anyway. For example, at 32 MiB/s a partition that grows by 50 MiB/s is copied at
 // 82 MiB/s. With a plain limit its move would never end.
 type pacer struct {
-	rate throttle
+	rate rateLimiter
 
 	mu sync.Mutex
 	// mu guards the following. It is acquired before rate.mu.
@@ -299,7 +287,7 @@ type transfer struct {
 }
 
 func newPacer() *pacer {
-	return &pacer{rate: throttle{burst: copyBurst}, places: map[copyID]*place{}, stalled: map[copyID]time.Time{}}
+	return &pacer{rate: rateLimiter{burst: copyBurst}, places: map[copyID]*place{}, stalled: map[copyID]time.Time{}}
 }
 
 func (c *pacer) set(bytesPerSecond int64, places int) {

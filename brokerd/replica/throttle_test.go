@@ -85,8 +85,8 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	if r := f.nextRound(now); len(r.items) != 1 {
 		t.Fatalf("%d partitions are due", len(r.items))
 	}
-	s.throttles.receiving.set(1000)
-	s.throttles.receiving.record(3000, now)
+	s.throttles.listedIn.set(1000)
+	s.throttles.listedIn.record(3000, now)
 	if r := f.nextRound(now); len(r.items) != 0 || r.next.Sub(now) != throttlePoll {
 		t.Errorf("%d partitions are due, the next after %s", len(r.items), r.next.Sub(now))
 	}
@@ -101,7 +101,7 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 
 // The test also checks that one large transfer delays the next by at most 10 s.
 func TestAThrottleKeepsItsRate(t *testing.T) {
-	var throttled throttle
+	var throttled rateLimiter
 	throttled.set(1000)
 	now, copied := epochZero, 0
 	for now.Before(epochZero.Add(time.Minute)) {
