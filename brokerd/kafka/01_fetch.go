@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	"github.com/skiffmq/skiff/internal/wire"
 )
@@ -67,266 +65,79 @@ const (
 )
 
 func (s *Server) fetch(_ context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
+	f := newFetchCall(c, req)
+	// 1. A follower's fetch acknowledges records, so only a broker may send one.
+	if f.ask.IsFollower() && !f.admitFollower(req) {
+		return f.resp, nil
+	}
+	// 2. A session stores the changed positions (fetchsession.go). That precedes the quota, because a client sends each
+	// position only once.
+	f.resp.ErrorCode = f.updateSession(req)
+	// 3. The consumer's quota lowers the byte limit, or leaves the response empty (quota.go).
+	if !c.conn.limitFetch(&f.ask) || f.resp.ErrorCode != 0 {
+		return f.resp, nil
+	}
+	// 4. Choose between buffers and sendfile (fetchrecords.go).
+	c.conn.prepareRecords(&f.ask, req.Version)
+	// 5. Read the partitions, and wait if they have too few records (fetch.go and session.go in package replica).
+	results := f.read(req)
+	// 6. Fill in the response. conn.write sends it (response.go).
+	f.fill(results)
+	return f.resp, nil
+}
+
+// fetchCall holds what the steps of a Fetch share. It does not refer to the decoded request, so that a large one can be
+// garbage collected while the fetch waits.
+type fetchCall struct {
+	*call
+	ask       replica.FetchRequest
+	rack      string
+	isolation int8
+	// refused has the partitions of a session that are not read.
+	refused []refusedPartition
+	resp    *kmsg.FetchResponse
+	// outs has the entry of resp for each result of read.
+	outs []*kmsg.FetchResponseTopicPartition
+}
+
+// newFetchCall converts a request, except for its partitions.
+func newFetchCall(c *call, req *kmsg.FetchRequest) fetchCall {
 	// Topics without partitions would only hold memory while the fetch waits.
 	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return len(t.Partitions) == 0 })
-	resp := newResponse[*kmsg.FetchResponse](req)
-	resp.Topics = []kmsg.FetchResponseTopic{}
-	if isFollowerFetch(req) && s.refuseFollower(c, req, resp) {
-		return resp, nil
-	}
-	ask := s.fetchRequest(req)
-	resp.ErrorCode = c.conn.updateSession(req, ask)
-	allowed := c.conn.limitFetch(&ask)
-	if resp.ErrorCode != 0 {
-		return resp, nil
-	}
-	var refusals []sessionRefusal
-	if session := c.conn.session; session != nil {
-		if resp.SessionID = session.id; session.consumer != nil {
-			refusals = session.consumer.resolve(c, req) // also above the quota, because the consumer sends a position only once
-		}
-	}
-	if allowed {
-		s.readFetch(c, fetchCall{req, ask, refusals}, resp)
-	}
-	return resp, nil
-}
-
-// fetchCall is a Fetch request that may read.
-type fetchCall struct {
-	req *kmsg.FetchRequest
-	// ask has no partitions yet.
-	ask replica.FetchRequest
-	// refusals are those of a consumer's session.
-	refusals []sessionRefusal
-}
-
-// fetched holds the results of a fetch, their entries in the response, and for a consumer its positions. They are parallel.
-type fetched struct {
-	results   []replica.FetchResult
-	outs      []*kmsg.FetchResponseTopicPartition
-	positions []replica.FetchPartition
-}
-
-// readFetch reads the partitions, waits for records if necessary, and fills resp. It does not use the decoded request after
-// the wait, so that a large one can be garbage collected meanwhile.
-func (s *Server) readFetch(c *call, f fetchCall, resp *kmsg.FetchResponse) {
-	req, ask, refusals, rack, isolation := f.req, f.ask, f.refusals, f.req.Rack, f.req.IsolationLevel
-	consumer := ask.ReplicaID == replica.ConsumerReplicaID
-	if c.conn.fetching.counters = &s.counters.followerFetches; consumer {
-		c.conn.fetching.counters = &s.counters.consumerFetches
-	}
-	ask.Buffers, ask.Idle = c.conn.fetchBuffers(!consumer), &c.conn.fetching.idle
-	if consumer && c.conn.takesRegions(resp.Version) {
-		ask.KeepRegion = c.conn.records.keepRegion
-	}
-	if consumer && s.config.FollowerReads && resp.Version >= rackFetchVersion {
-		ask.AnyReplica, ask.Near = true, s.near(rack, c.listener)
-	}
-	ctx, yielded := yieldMemory(c.conn.polling, c.frame)
-	defer yielded()
-	var got fetched
-	switch session := c.conn.session; {
-	case session == nil:
-		got = s.fetchWithoutSession(ctx, c, req, ask, resp)
-	case session.follower != nil:
-		got = s.fetchInFollowerSession(ctx, c, req, ask, resp)
-	default:
-		if len(refusals) > 0 {
-			ask.MaxWait = 0
-		}
-		got = session.consumer.list(resp, refusals, session.consumer.partitions.Fetch(ctx, ask), isolation)
-	}
-	for i, result := range got.results {
-		s.fillFetched(got.outs[i], result, resp.Version)
-		s.countFetched(result.ID.Topic, ask.ReplicaID, result.Size())
-		if resp.Version < zstdFetchVersion && len(result.Records) > 0 {
-			c.reportZstd(result, resp.Version)
-		}
-		if result.Region != nil {
-			c.conn.records.place(result.Region, got.outs[i])
-		}
-	}
-	if consumer {
-		s.countByRack(rack, c.conn.records.sizeOf(resp))
-	}
-	if ask.AnyReplica && rack != "" {
-		s.returnToLeader(got.positions, got.outs)
-	}
-	if got.positions != nil && resp.Version >= fetchHintsVersion {
-		s.hintConsumers(c.listener, got.positions, got.outs, resp)
-	}
-}
-
-// reportZstd adds a result that begins with zstd to the refusals. The client gets it, because some read zstd without
-// announcing that. The others stop at the batch and fetch it again, so it is then the first.
-func (c *call) reportZstd(result replica.FetchResult, version int16) {
-	if h, err := recordbatch.Parse(result.Records); err == nil && h.Codec() == recordbatch.CodecZstd {
-		c.conn.refuse("a consumer gets zstd, but has not announced that it reads zstd", "topic", topicName(c.server.config.Image(), result.ID.Topic),
-			"fetch_version", version, "client_id", c.header.ClientID, "fix", "if that consumer fails, upgrade it, or write the topic with another compression.type")
-	}
-}
-
-// fetchWithoutSession gives resp an entry for each partition of req, and reads those that are known.
-func (s *Server) fetchWithoutSession(ctx context.Context, c *call, req *kmsg.FetchRequest, ask replica.FetchRequest, resp *kmsg.FetchResponse) fetched {
-	var outs []*kmsg.FetchResponseTopicPartition
-	for _, slot := range findPartitions(c, req, &ask, resp) {
-		if slot.out.ErrorCode == 0 {
-			outs = append(outs, slot.out)
-		}
-	}
-	if len(outs) == 0 && ask.ReplicaID == replica.ConsumerReplicaID { // a follower ends its long polls this way
-		return fetched{}
-	}
-	return fetched{results: s.config.Replicas.Fetch(ctx, ask), outs: outs, positions: ask.Partitions}
-}
-
-// hintConsumers adds leader hints for the partitions that this broker does not lead. outs is parallel to partitions.
-func (s *Server) hintConsumers(listener string, partitions []replica.FetchPartition, outs []*kmsg.FetchResponseTopicPartition, resp *kmsg.FetchResponse) {
-	hints := s.leaderHints(listener)
-	for i, out := range outs {
-		out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = hints.of(partitions[i].ID, out.ErrorCode)
-	}
-	for _, n := range hints.nodes {
-		b := kmsg.NewFetchResponseBroker()
-		b.NodeID, b.Host, b.Port, b.Rack = n.id, n.host, n.port, n.rack
-		resp.Brokers = append(resp.Brokers, b)
-	}
-}
-
-// fetchSlot pairs one partition of a Fetch request with its response entry.
-type fetchSlot struct {
-	topic *kmsg.FetchRequestTopic
-	in    *kmsg.FetchRequestTopicPartition
-	out   *kmsg.FetchResponseTopicPartition
-}
-
-// prepareFetchResponse adds an entry to resp for each partition of req, and returns the pairs.
-func prepareFetchResponse(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
-	var slots []fetchSlot
-	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
-	for i := range req.Topics {
-		t := &req.Topics[i]
-		out := kmsg.NewFetchResponseTopic()
-		out.Topic, out.TopicID = t.Topic, t.TopicID
-		out.Partitions = make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
-		for j := range t.Partitions {
-			out.Partitions[j] = newFetched(t.Partitions[j].Partition, req.IsolationLevel)
-			slots = append(slots, fetchSlot{topic: t, in: &t.Partitions[j], out: &out.Partitions[j]})
-		}
-		resp.Topics[i] = out
-	}
-	return slots
-}
-
-// newFetched returns a response entry without records. The records are empty rather than null, because librdkafka
-// rejects a length of -1.
-func newFetched(partition int32, isolation int8) kmsg.FetchResponseTopicPartition {
-	p := kmsg.NewFetchResponseTopicPartition()
-	p.Partition = partition
-	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = -1, -1, -1
-	p.RecordBatches = []byte{}
-	if isolation != 0 {
-		p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
-	}
-	return p
-}
-
-// fetchRequest converts a request for the replica manager, except for its partitions.
-func (s *Server) fetchRequest(req *kmsg.FetchRequest) replica.FetchRequest {
-	maxBytes := clamp(req.MaxBytes, s.limits.FetchBytesMax)
+	maxBytes := min(max(int(req.MaxBytes), 0), c.server.limits.FetchBytesMax)
 	ask := replica.FetchRequest{
 		ReplicaID:     req.ReplicaID,
 		ReplicaEpoch:  -1,
 		MaxWait:       min(time.Duration(max(req.MaxWaitMillis, 0))*time.Millisecond, fetchWaitMax),
-		MinBytes:      clamp(req.MinBytes, maxBytes),
+		MinBytes:      min(max(int(req.MinBytes), 0), maxBytes),
 		MaxBytes:      maxBytes,
 		ReadCommitted: req.IsolationLevel == 1,
 	}
 	if req.Version >= replicaStateVersion {
 		ask.ReplicaID, ask.ReplicaEpoch = req.ReplicaState.ID, req.ReplicaState.Epoch
+		ask.EndPolls = replica.IsEndPolls(req)
 	}
 	if ask.ReplicaID < 0 {
-		ask.ReplicaID, ask.AnyReplica = replica.ConsumerReplicaID, ask.ReplicaID == debuggingReplicaID
+		ask.AnyReplica = ask.ReplicaID == debuggingReplicaID
+		ask.ReplicaID, ask.ReplicaEpoch = replica.ConsumerReplicaID, -1
 	}
-	return ask
+	resp := newResponse[*kmsg.FetchResponse](req)
+	resp.Topics = []kmsg.FetchResponseTopic{}
+	return fetchCall{call: c, ask: ask, rack: req.Rack, isolation: req.IsolationLevel, resp: resp}
 }
 
-// findPartitions adds an entry to resp for each partition of req, and returns the pairs. It adds the known partitions to
-// ask, and gives the others their error.
-func findPartitions(c *call, req *kmsg.FetchRequest, ask *replica.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
-	find := c.finder()
-	find.asBroker = ask.ReplicaID != replica.ConsumerReplicaID
-	slots := prepareFetchResponse(req, resp)
-	for _, slot := range slots {
-		id, code := find.byKey(topicKey{slot.topic.Topic, slot.topic.TopicID}, slot.in.Partition, req.Version >= topicIDFetchVersion)
-		if code != 0 {
-			slot.fail(code)
-			ask.MaxWait = 0 // report errors at once; the sender's metadata may be newer than ours
-			continue
-		}
-		ask.Partitions = append(ask.Partitions, positionOf(slot.in, id))
-	}
-	if find.img != nil && len(ask.Partitions) > find.img.NumPartitions() {
-		ask.MaxWait = 0 // the request has duplicates; do not let it hold memory while waiting
-	}
-	return slots
-}
-
-// positionOf converts one partition of a request for the replica manager.
-func positionOf(in *kmsg.FetchRequestTopicPartition, id fsm.PartitionID) replica.FetchPartition {
-	return replica.FetchPartition{
-		ID:                 id,
-		Offset:             in.FetchOffset,
-		LogStartOffset:     in.LogStartOffset,
-		CurrentLeaderEpoch: in.CurrentLeaderEpoch,
-		LastFetchedEpoch:   in.LastFetchedEpoch,
-		MaxBytes:           clamp(in.PartitionMaxBytes, math.MaxInt32), // exact, because a follower reports its free space in it
-	}
-}
-
-// topicKey is a topic as a Fetch request names it. The version determines which field is set.
-type topicKey struct {
-	name string
-	id   fsm.UUID
-}
-
-// byKey resolves a partition by topic id or name, or returns a Kafka error code.
-func (f finder) byKey(key topicKey, partition int32, byID bool) (fsm.PartitionID, int16) {
-	if byID {
-		return f.byID(key.id, partition)
-	}
-	return f.byName(key.name, partition)
-}
-
-// fail sets the error of a partition that is not read.
-func (f fetchSlot) fail(code int16) {
-	f.out.ErrorCode, f.out.AbortedTransactions = code, notNil(f.out.AbortedTransactions)
-}
-
-// isFollowerFetch reports whether the request claims to come from a follower.
-func isFollowerFetch(req *kmsg.FetchRequest) bool {
-	if req.Version >= replicaStateVersion {
-		return req.ReplicaState.ID >= 0
-	}
-	return req.ReplicaID >= 0
-}
-
-// refuseFollower checks a request that claims to come from a follower. If it refuses the request, it fills resp and returns
-// true.
-func (s *Server) refuseFollower(c *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) bool {
-	code := c.authorizeFollower()
+// admitFollower reports whether a request that claims to come from a follower is served. If not, it fills the response.
+func (f *fetchCall) admitFollower(req *kmsg.FetchRequest) bool {
+	code := f.authorizeFollower()
 	if code != 0 {
-		c.conn.closeSession()
-	} else if refusal := s.checkFollower(c, req); refusal != nil {
-		code, resp.ErrorCode = refusal.Code, refusal.Code
+		f.conn.closeSession()
+	} else if refusal := f.checkFollower(f.ask.ReplicaID, f.ask.ReplicaEpoch); refusal != nil {
+		code, f.resp.ErrorCode = refusal.Code, refusal.Code
 	} else {
-		return false
+		return true
 	}
-	for _, slot := range prepareFetchResponse(req, resp) {
-		slot.fail(code)
-	}
-	return true
+	f.listRequested(req, func(topicKey, *kmsg.FetchRequestTopicPartition) int16 { return code })
+	return false
 }
 
 // authorizeFollower returns the error code for all partitions if the client lacks ClusterAction. It runs for every
@@ -346,14 +157,8 @@ func (c *call) authorizeFollower() int16 {
 // checkFollower rejects a request that claims to come from a follower and cannot be trusted. The leader treats a
 // follower's fetch offset as proof that the follower has all earlier records, so a forged one would acknowledge
 // unreplicated records (I13).
-func (s *Server) checkFollower(c *call, req *kmsg.FetchRequest) *kerr.Error {
-	id, brokerEpoch := req.ReplicaID, int64(-1)
-	if req.Version >= replicaStateVersion {
-		id, brokerEpoch = req.ReplicaState.ID, req.ReplicaState.Epoch
-	}
-	switch {
-	case id < 0:
-		return nil
+func (c *call) checkFollower(id int32, brokerEpoch int64) *kerr.Error {
+	switch s := c.server; {
 	case !slices.Contains(s.config.FollowerListeners, c.listener):
 		s.limited.Warn("follower fetch rejected on a client listener", "broker", id, "client", c.peer, "listener", c.listener,
 			"fix", "use the same inter.broker.listener.name on all brokers, or add the listener to follower.listeners")
@@ -368,49 +173,133 @@ func (s *Server) checkFollower(c *call, req *kmsg.FetchRequest) *kerr.Error {
 	return nil
 }
 
-// fillFetched copies a read result into its response entry.
-func (s *Server) fillFetched(out *kmsg.FetchResponseTopicPartition, r replica.FetchResult, version int16) {
+// read returns the results of the fetch, and adds an entry to the response for each. With a session, these are the
+// partitions that have changed. Without one, they are those of req.
+func (f *fetchCall) read(req *kmsg.FetchRequest) []replica.FetchResult {
+	s, c := f.server, f.conn
+	f.ask.Idle = c.fetching.begin(&s.counters, f.ask.IsFollower())
+	if !f.ask.IsFollower() && s.config.FollowerReads && req.Version >= rackFetchVersion {
+		f.ask.AnyReplica, f.ask.Near = true, s.near(f.rack, f.listener)
+	}
+	ctx, yielded := yieldMemory(c.polling, f.frame)
+	defer yielded()
+	if c.session != nil {
+		results := c.session.partitions.Fetch(ctx, f.ask)
+		f.listChanged(results)
+		return results
+	}
+	find := f.finder()
+	f.listRequested(req, func(topic topicKey, in *kmsg.FetchRequestTopicPartition) int16 {
+		return f.addPosition(find, topic, in)
+	})
+	if len(f.outs) == 0 && !f.ask.EndPolls {
+		return nil
+	}
+	return s.config.Replicas.Fetch(ctx, f.ask)
+}
+
+// addPosition looks up a partition of the request and adds it to f.ask, or returns its error code.
+func (f *fetchCall) addPosition(find finder, topic topicKey, in *kmsg.FetchRequestTopicPartition) int16 {
+	find.asBroker = f.ask.IsFollower()
+	id, code := find.byKey(topic, in.Partition, f.resp.Version >= topicIDFetchVersion)
+	if code != 0 {
+		f.ask.MaxWait = 0 // report errors at once; the sender's metadata may be newer than ours
+		return code
+	}
+	f.ask.Partitions = append(f.ask.Partitions, replica.DecodePosition(in, id, f.ask.ReplicaID))
+	if len(f.ask.Partitions) > find.img.NumPartitions() {
+		f.ask.MaxWait = 0 // the request has duplicates; do not let it hold memory while waiting
+	}
+	return 0
+}
+
+// listRequested adds an entry to the response for each partition of req. Those without an error code go to f.outs.
+func (f *fetchCall) listRequested(req *kmsg.FetchRequest, code func(topicKey, *kmsg.FetchRequestTopicPartition) int16) {
+	f.resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
+	for i, t := range req.Topics {
+		outs := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
+		for j := range t.Partitions {
+			in := &t.Partitions[j]
+			if outs[j] = f.newEntry(in.Partition, code(topicKey{t.Topic, t.TopicID}, in)); outs[j].ErrorCode == 0 {
+				f.outs = append(f.outs, &outs[j])
+			}
+		}
+		f.resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: outs}
+	}
+}
+
+// newEntry returns a response entry without records. The records are empty rather than null, because librdkafka
+// rejects a length of -1.
+func (f *fetchCall) newEntry(partition int32, code int16) kmsg.FetchResponseTopicPartition {
+	p := kmsg.NewFetchResponseTopicPartition()
+	p.Partition, p.ErrorCode = partition, code
+	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = -1, -1, -1
+	p.RecordBatches = []byte{}
+	if f.isolation != 0 || code != 0 {
+		p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+	}
+	return p
+}
+
+// fill copies the results into their entries. It names a better broker where this one does not serve a partition,
+// except in a follower's session.
+func (f *fetchCall) fill(results []replica.FetchResult) {
+	s, hints := f.server, f.server.leaderHints(f.listener)
+	hinted := f.resp.Version >= fetchHintsVersion && (!f.ask.IsFollower() || f.conn.session == nil)
+	for i := range results {
+		r, out := &results[i], f.outs[i]
+		f.fillEntry(out, r)
+		s.countFetched(r.ID.Topic, f.ask.ReplicaID, r.Size())
+		if f.ask.AnyReplica && f.rack != "" {
+			s.returnToLeader(out, r)
+		}
+		if hinted {
+			out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = hints.of(r.ID, out.ErrorCode)
+		}
+	}
+	for _, n := range hints.nodes {
+		b := kmsg.FetchResponseBroker{NodeID: n.id, Host: n.host, Port: n.port, Rack: n.rack}
+		f.resp.Brokers = append(f.resp.Brokers, b)
+	}
+	if !f.ask.IsFollower() {
+		s.countByRack(f.rack, f.conn.records.size)
+	}
+}
+
+func (f *fetchCall) fillEntry(out *kmsg.FetchResponseTopicPartition, r *replica.FetchResult) {
 	out.HighWatermark, out.LastStableOffset, out.LogStartOffset = r.HighWatermark, r.LastStableOffset, r.LogStartOffset
-	if r.Err != nil {
-		out.ErrorCode = fetchCode(s.code(r.Err), version)
-		return
-	}
-	if r.Diverging != nil {
+	switch {
+	case r.Err != nil:
+		out.ErrorCode = f.server.code(r.Err)
+		if out.ErrorCode == kerr.KafkaStorageError.Code && f.resp.Version < storageErrorVersion {
+			out.ErrorCode = kerr.NotLeaderForPartition.Code
+		}
+	case r.Diverging != nil:
 		out.DivergingEpoch.Epoch, out.DivergingEpoch.EndOffset = r.Diverging.Epoch, r.Diverging.EndOffset
-		return
-	}
-	if r.Redirect != nil {
+	case r.Redirect != nil:
 		out.PreferredReadReplica = *r.Redirect
-		s.counters.racks.toFollower.Add(1)
-	}
-	if len(r.Records) > 0 {
-		out.RecordBatches = r.Records
-	}
-	out.AbortedTransactions = slices.Grow(out.AbortedTransactions, len(r.Aborted))
-	for _, a := range r.Aborted {
-		out.AbortedTransactions = append(out.AbortedTransactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: a.ProducerID, FirstOffset: a.FirstOffset})
-	}
-}
-
-// fetchCode replaces an error code that the request's version does not support.
-func fetchCode(code, version int16) int16 {
-	if code == kerr.KafkaStorageError.Code && version < storageErrorVersion {
-		return kerr.NotLeaderForPartition.Code
-	}
-	return code
-}
-
-// untilDraining returns a context that is also canceled when shutdown begins, so that long polls return early.
-func (s *Server) untilDraining(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(s.draining, cancel)
-	return ctx, func() {
-		stop()
-		cancel()
+		f.server.counters.racks.toFollower.Add(1)
+	default:
+		f.conn.records.put(out, r)
+		out.AbortedTransactions = slices.Grow(out.AbortedTransactions, len(r.Aborted))
+		for _, a := range r.Aborted {
+			txn := kmsg.NewFetchResponseTopicPartitionAbortedTransaction()
+			txn.ProducerID, txn.FirstOffset = a.ProducerID, a.FirstOffset
+			out.AbortedTransactions = append(out.AbortedTransactions, txn)
+		}
+		if f.resp.Version < zstdFetchVersion && len(r.Records) > 0 {
+			f.reportZstd(r, f.resp.Version)
+		}
 	}
 }
 
-// clamp limits a client-supplied byte count to the range 0 to limit.
-func clamp(n int32, limit int) int {
-	return min(max(int(n), 0), limit, math.MaxInt32)
+// reportZstd adds a result that begins with zstd to the refusals. The client gets it, because some read zstd without
+// announcing that. The others stop at the batch and fetch it again, so it is then the first.
+func (c *call) reportZstd(result *replica.FetchResult, version int16) {
+	if h, err := recordbatch.Parse(result.Records); err == nil && h.Codec() == recordbatch.CodecZstd {
+		c.conn.refuse("a consumer gets zstd, but has not announced that it reads zstd",
+			"topic", topicName(c.server.config.Image(), result.ID.Topic),
+			"fetch_version", version, "client_id", c.header.ClientID,
+			"fix", "if that consumer fails, upgrade it, or write the topic with another compression.type")
+	}
 }

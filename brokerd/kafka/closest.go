@@ -56,20 +56,17 @@ func (s *Server) near(rack, listener string) func(broker int32) bool {
 	}
 }
 
-// returnToLeader names the leader as the preferred read replica wherever this broker has refused a consumer as a follower.
-// The error alone does not move franz-go or librdkafka 2.0, because their metadata still shows the same leader. outs is
-// parallel to partitions.
+// returnToLeader names the leader as the preferred read replica if this broker has refused a consumer as a follower.
+// The error alone does not move franz-go or librdkafka 2.0, because their metadata still shows the same leader.
 //
 // A consumer in another leader epoch moves when it refreshes its metadata, and this broker's may be the older one.
-func (s *Server) returnToLeader(partitions []replica.FetchPartition, outs []*kmsg.FetchResponseTopicPartition) {
-	for i, out := range outs {
-		if out.ErrorCode != kerr.NotLeaderForPartition.Code && out.ErrorCode != kerr.KafkaStorageError.Code || !s.isOpen() {
-			continue
-		}
-		p, ok := s.config.Image().Partition(partitions[i].ID)
-		if epoch := partitions[i].CurrentLeaderEpoch; ok && p.Leader >= 0 && p.Leader != s.config.NodeID && (epoch < 0 || epoch == p.LeaderEpoch) {
-			out.PreferredReadReplica = p.Leader
-			s.counters.racks.toLeader.Add(1)
-		}
+func (s *Server) returnToLeader(out *kmsg.FetchResponseTopicPartition, r *replica.FetchResult) {
+	if out.ErrorCode != kerr.NotLeaderForPartition.Code && out.ErrorCode != kerr.KafkaStorageError.Code || !s.isOpen() {
+		return
+	}
+	p, ok := s.config.Image().Partition(r.ID)
+	if ok && p.Leader >= 0 && p.Leader != s.config.NodeID && (r.ExpectedEpoch < 0 || r.ExpectedEpoch == p.LeaderEpoch) {
+		out.PreferredReadReplica = p.Leader
+		s.counters.racks.toLeader.Add(1)
 	}
 }

@@ -94,10 +94,8 @@ type Replicas interface {
 	AwaitReplicated(ctx context.Context, appended []replica.Appended) []error
 	// Fetch reads partitions and returns one result for each, in order. It stops waiting for records when ctx is done.
 	Fetch(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
-	// OpenFetchSession starts an incremental fetch session for a follower, or returns nil.
-	OpenFetchSession(follower int32) *replica.FetchSession
-	// OpenConsumerSession starts an incremental fetch session for a consumer, or returns nil.
-	OpenConsumerSession() *replica.ConsumerSession
+	// OpenSession starts an incremental fetch session for a follower or a consumer, or returns nil.
+	OpenSession(replicaID int32) *replica.Session
 	// DeleteRecords advances log start offsets, and waits for the live replicas or until ctx is done. It returns one
 	// result per deletion, in order.
 	DeleteRecords(ctx context.Context, deletions []replica.RecordDeletion) []replica.RecordsDeleted

@@ -87,7 +87,7 @@ type conn struct {
 	// requestsRead and requestsHandled are used to check I18.
 	requestsRead, requestsHandled uint64
 	// records holds the records of the current Fetch response.
-	records fetchMemory
+	records responseRecords
 	// lastRegions are verified when the connection ends.
 	lastRegions replica.LastRegions
 	// fetching is zero unless the current request is a Fetch that reads partitions.

@@ -168,3 +168,14 @@ func TestAWaitingFetchHoldsNoRecords(t *testing.T) {
 		}
 	})
 }
+
+// recordBytes returns the size of the records that a response holds in memory.
+func recordBytes(resp *kmsg.FetchResponse) int {
+	n := 0
+	for i := range resp.Topics {
+		for j := range resp.Topics[i].Partitions {
+			n += len(resp.Topics[i].Partitions[j].RecordBatches)
+		}
+	}
+	return n
+}

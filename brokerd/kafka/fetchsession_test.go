@@ -11,9 +11,7 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-func (*fakeReplicas) OpenFetchSession(int32) *replica.FetchSession { return nil }
-
-func (*fakeReplicas) OpenConsumerSession() *replica.ConsumerSession { return nil }
+func (*fakeReplicas) OpenSession(int32) *replica.Session { return nil }
 
 func TestAFetchSessionBelongsToOneFollowerAndConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -27,8 +25,8 @@ func TestAFetchSessionBelongsToOneFollowerAndConnection(t *testing.T) {
 			want           *kerr.Error
 		}{
 			{"follower of an older release", own, 100, -1, 0, nil},
-			{"open", own, 100, 0, fetchSessionID, nil},
-			{"continue", own, 100, 1, fetchSessionID, nil},
+			{"open", own, 100, 0, followerSessionID, nil},
+			{"continue", own, 100, 1, followerSessionID, nil},
 			{"repeated epoch", own, 100, 1, 0, kerr.InvalidFetchSessionEpoch},
 			{"other connection", other, 100, 2, 0, kerr.FetchSessionIDNotFound},
 			{"other broker epoch", own, 101, 2, 0, kerr.FetchSessionIDNotFound},
@@ -38,7 +36,7 @@ func TestAFetchSessionBelongsToOneFollowerAndConnection(t *testing.T) {
 			req := greedyFetch(4)
 			req.ReplicaState.ID, req.ReplicaState.Epoch, req.SessionEpoch = 2, step.brokerEpoch, step.epoch
 			if step.epoch > 0 {
-				req.SessionID, req.Topics = fetchSessionID, nil
+				req.SessionID, req.Topics = followerSessionID, nil
 			}
 			got, err := step.conn.Request(t.Context(), req)
 			if err != nil {

@@ -95,7 +95,7 @@ func TestFetchFollowsTheACLsOnAnOpenConnection(t *testing.T) {
 	revoke()
 
 	// A request that continues a session is checked before the session is used.
-	follower.SessionID, follower.SessionEpoch = fetchSessionID, 1
+	follower.SessionID, follower.SessionEpoch = followerSessionID, 1
 	wantFetched(t, conn, follower, denied)
 }
 

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	"github.com/skiffmq/skiff/internal/wire"
 )
@@ -56,8 +56,7 @@ func (c *conn) laneOf(req request, size int) *budget {
 // isFollower reports whether a request is the Fetch of a follower, before its body has arrived. The client id separates
 // followers from consumers where every client has ClusterAction.
 func (c *conn) isFollower(header wire.RequestHeader) bool {
-	return header.Key == kmsg.Fetch.Int16() && strings.HasPrefix(header.ClientID, "broker-") && strings.HasSuffix(header.ClientID, "-fetcher") &&
-		c.mayBeBroker(header)
+	return header.Key == kmsg.Fetch.Int16() && replica.IsFetcherClientID(header.ClientID) && c.mayBeBroker(header)
 }
 
 // isTransactionPeer reports whether a request has the verifications or the markers of a broker, before its body has

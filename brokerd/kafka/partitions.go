@@ -66,3 +66,17 @@ func (f finder) byID(topic fsm.UUID, partition int32) (id fsm.PartitionID, code 
 	}
 	return fsm.PartitionID{Topic: topic, Partition: partition}, 0
 }
+
+// topicKey is a topic as a Fetch request names it. The version determines which field is set.
+type topicKey struct {
+	name string
+	id   fsm.UUID
+}
+
+// byKey resolves a partition by topic id or name, or returns a Kafka error code.
+func (f finder) byKey(key topicKey, partition int32, byID bool) (fsm.PartitionID, int16) {
+	if byID {
+		return f.byID(key.id, partition)
+	}
+	return f.byName(key.name, partition)
+}

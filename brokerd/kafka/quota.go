@@ -103,7 +103,7 @@ func (u *quotaUsage) excludeWait(begun time.Time) { u.work -= time.Since(begun) 
 // limitFetch applies the quotas to a fetch. It returns false if the consumer is above its quota and must get an empty
 // response. That happens only if it ignores the throttle time, or shares the quota with other connections.
 func (c *conn) limitFetch(req *replica.FetchRequest) bool {
-	if req.ReplicaID != replica.ConsumerReplicaID {
+	if req.IsFollower() {
 		c.cancelUsage() // a client quota must not slow down replication
 		return true
 	}
@@ -126,15 +126,15 @@ func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 // does. An empty response instead would let consumers with smaller batches starve this one.
 func (c *conn) recordFetched(resp *kmsg.FetchResponse) time.Duration {
 	s, quota := c.server, c.usage.byteRate
-	delay, recorded := s.quotas.reserveWithinBurst(quota, float64(c.records.sizeOf(resp)), byteThrottleMax)
+	delay, recorded := s.quotas.reserveWithinBurst(quota, float64(c.records.size), byteThrottleMax)
 	if recorded && delay > 0 {
 		s.countThrottle(quota, delay)
 		recorded = c.holdRecords(delay)
 	}
 	session := c.session
 	if !recorded {
-		if resp.Topics = []kmsg.FetchResponseTopic{}; session != nil && session.consumer != nil {
-			session.consumer.partitions.Resend()
+		if resp.Topics = []kmsg.FetchResponseTopic{}; session != nil {
+			session.partitions.Resend()
 		}
 	}
 	wait := s.quotas.record(quota, 0, byteThrottleMax)
@@ -190,17 +190,6 @@ func (s *Server) countThrottle(q fsm.Quota, pause time.Duration) {
 	s.counters.throttled.Add(1)
 	s.counters.throttleNanoseconds.Add(int64(pause))
 	s.throttleLog.WarnKind(q.Key, "client throttled", "quota", q.Key, "limit", q.Value, "entity", fmt.Sprintf("%.200s", q.Entity), "duration", pause)
-}
-
-// recordBytes returns the size of the records that a response holds in memory.
-func recordBytes(resp *kmsg.FetchResponse) int {
-	n := 0
-	for i := range resp.Topics {
-		for j := range resp.Topics[i].Partitions {
-			n += len(resp.Topics[i].Partitions[j].RecordBatches)
-		}
-	}
-	return n
 }
 
 // throttleTime returns the throttle time in a response, or 0.

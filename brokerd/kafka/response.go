@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -50,10 +51,33 @@ func (c *conn) write(req request, resp kmsg.Response) error {
 		_, err := parts.WriteTo(c.tls)
 		return writeError(err)
 	}
-	if len(regions) > 0 {
-		return c.writeWithRegions(parts, regions)
+	for _, region := range regions {
+		i := slices.IndexFunc(parts, func(part []byte) bool { return part == nil }) // a nil part stands for a region
+		if err := c.writeParts(parts[:i]); err != nil {
+			return err
+		}
+		if err := c.writeRegion(region); err != nil {
+			return err
+		}
+		parts = parts[i+1:]
 	}
 	return c.writeParts(parts)
+}
+
+// writeRegion writes one region. A read error ends the connection, because the response has already promised the bytes.
+func (c *conn) writeRegion(region *replica.Region) error {
+	c.server.counters.sendfileBytes.Add(int64(region.Len()))
+	c.lastRegions.Add(region)
+	for region.Len() > 0 {
+		err := c.writePiece(func() error { return region.Send(c.nc.(*net.TCPConn), paceBytes) })
+		if errors.Is(err, replica.ErrStorage) {
+			return err
+		}
+		if err != nil {
+			return writeError(err)
+		}
+	}
+	return nil
 }
 
 // writeParts writes bytes of a response.

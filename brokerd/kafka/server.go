@@ -45,7 +45,7 @@ type Server struct {
 	counters counters
 	// lanes bounds the memory of requests.
 	lanes lanes
-	// consumerRecords and followerRecords limit the records in Fetch responses; see fetchMemory.
+	// consumerRecords and followerRecords limit the records in Fetch responses; see responseRecords.
 	consumerRecords, followerRecords *budget
 	unsent, unsentToFollowers        unsentResponses
 	buffers                          buffers
@@ -310,5 +310,15 @@ func (s *Server) pause(d time.Duration) {
 	select {
 	case <-t.C:
 	case <-s.draining.Done():
+	}
+}
+
+// untilDraining returns a context that is also canceled when shutdown begins, so that long polls return early.
+func (s *Server) untilDraining(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(s.draining, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
 	}
 }

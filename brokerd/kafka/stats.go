@@ -125,6 +125,14 @@ type fetchTiming struct {
 	idle     time.Duration
 }
 
+// begin marks the request as a Fetch that reads partitions. It returns replica.FetchRequest.Idle.
+func (t *fetchTiming) begin(all *counters, follower bool) *time.Duration {
+	if t.counters = &all.consumerFetches; follower {
+		t.counters = &all.followerFetches
+	}
+	return &t.idle
+}
+
 // end counts the request if it was a Fetch, and resets t.
 func (t *fetchTiming) end(took time.Duration) {
 	if t.counters != nil {

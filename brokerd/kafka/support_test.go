@@ -227,7 +227,7 @@ func (f *fakeReplicas) read(req replica.FetchRequest) (results []replica.FetchRe
 	defer f.mu.Unlock()
 	for _, p := range req.Partitions {
 		l := f.log(p.ID)
-		r := replica.FetchResult{ID: p.ID, Err: f.fetchErr, HighWatermark: l.end, LastStableOffset: l.end, Records: []byte{}, LeaderEpoch: 5}
+		r := replica.FetchResult{ID: p.ID, Err: f.fetchErr, HighWatermark: l.end, LastStableOffset: l.end, Records: []byte{}}
 		for _, batch := range l.batches {
 			h, _ := recordbatch.Parse(batch)
 			if h.LastOffset() >= p.Offset && (n == 0 || n+len(batch) <= req.MaxBytes) && f.fetchErr == nil {

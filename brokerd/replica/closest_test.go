@@ -160,10 +160,10 @@ func TestTheLeaderRedirectsOnlyToAFollowerThatServes(t *testing.T) {
 		"below its log start": func(b *testReplica, _ *FetchPartition) { startAt(b, 2) },
 		"no previous record":  func(b *testReplica, f *FetchPartition) { startAt(b, 1); f.LastFetchedEpoch = 1 },
 		"a corrupt batch": func(b *testReplica, _ *FetchPartition) {
-			report(b, func(f *FetchPartition) { f.MaxBytes = fetchBytesDamaged })
+			report(b, func(f *FetchPartition) { f.condition = conditionDamaged })
 		},
 		"a full disk": func(b *testReplica, _ *FetchPartition) {
-			report(b, func(f *FetchPartition) { f.MaxBytes = fetchBytesLow })
+			report(b, func(f *FetchPartition) { f.condition = conditionFull })
 		},
 		"an internal topic": func(b *testReplica, _ *FetchPartition) { b.topic = fsm.OffsetsTopic },
 		"an offline directory": func(b *testReplica, _ *FetchPartition) {
@@ -189,11 +189,11 @@ func TestTheLeaderRedirectsOnlyToAFollowerThatServes(t *testing.T) {
 func TestAFollowerReportsACorruptBatchUntilItIsDeleted(t *testing.T) {
 	b := newServingFollower(t)
 	_ = b.readFailed(1, partlog.ErrCorruptBatch)
-	if f, err := b.position(1); err != nil || f.MaxBytes != fetchBytesDamaged {
+	if f, err := b.position(1); err != nil || f.condition != conditionDamaged {
 		t.Errorf("got %+v, %v", f, err)
 	}
 	b.respond(fetchedData{high: 3, stable: 3, logStart: 2})
-	if f, err := b.position(1); err != nil || f.MaxBytes != fetchPartitionBytesMax {
+	if f, err := b.position(1); err != nil || f.condition != conditionHealthy {
 		t.Errorf("after the deletion: %+v, %v", f, err)
 	}
 }

@@ -42,17 +42,6 @@ const (
 	probeBytes = 1 << 20
 )
 
-// A follower reports its free space in the partition's byte limit of each Fetch request, like a TCP receive window.
-const (
-	// fetchBytesLow asks the leader to refuse producers.
-	fetchBytesLow = fetchPartitionBytesMax - 1
-	// fetchBytesPaused also asks it to send no records. The fetch still reports the follower's position, and returns
-	// the high watermark and the log start offset, which the follower needs to delete records.
-	fetchBytesPaused = 0
-	// fetchBytesDamaged is not about space. It asks the leader to redirect no consumer to a log with a corrupt batch.
-	fetchBytesDamaged = fetchPartitionBytesMax - 2
-)
-
 // space is an estimate of the free space in a log directory. Reading it never waits for the disk.
 type space struct {
 	// free is the measured free space minus later appends. total is the size of the disk, or 0 if it is unknown.
@@ -197,17 +186,17 @@ func (d *directory) segmentBytes(configured int32) int64 {
 	return min(int64(configured), d.space.total.Load()/segmentShare)
 }
 
-// fetchBytes returns the byte limit for this follower's next fetch.
-func (p *Partition) fetchBytes() int {
+// spaceCondition returns what this follower reports about its free space.
+func (p *Partition) spaceCondition() condition {
 	if p.dir == nil || !p.dir.space.full.Load() {
-		return fetchPartitionBytesMax
+		return conditionHealthy
 	}
 	s := &p.dir.space
 	urgent := fsm.IsInternalTopic(p.topic) // a full disk must not stop the coordinators
 	if s.exhausted() || !urgent && (s.rejected.Load() || s.free.Load() < s.reserve()/2) {
-		return fetchBytesPaused
+		return conditionPaused
 	}
-	return fetchBytesLow
+	return conditionFull
 }
 
 // checkSpace returns ErrNoSpace if this leader's disk or that of an in-sync follower is full. A full follower outside
@@ -219,7 +208,7 @@ func (p *Partition) checkSpace(urgent bool, v view) error {
 		return err
 	}
 	for _, id := range p.leader.isr.maximal() {
-		if f := p.leader.followers[id]; f != nil && f.full && v.now.Sub(f.fetched) <= v.lag {
+		if f := p.leader.followers[id]; f != nil && f.condition >= conditionFull && v.now.Sub(f.fetched) <= v.lag {
 			return fmt.Errorf("%w: broker %d, which is in the ISR, has reached its reserve; lower retention.ms, or delete topics or records", ErrNoSpace, id)
 		}
 	}
@@ -232,7 +221,7 @@ func (p *Partition) copyRecords(records []byte, leaderEpoch int32) error {
 	if len(records) == 0 {
 		return nil
 	}
-	if p.fetchBytes() == fetchBytesPaused {
+	if p.spaceCondition() == conditionPaused {
 		return ErrNoSpace
 	}
 	defer p.dir.pending().End(p.dir.pending().Begin())

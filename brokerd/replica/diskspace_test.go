@@ -58,16 +58,17 @@ func TestTheReserveIsGivenUpInSteps(t *testing.T) {
 		for _, step := range []struct {
 			free              int64
 			producers, urgent bool // refused
-			fetchBytes        int
+			reports           condition
 		}{
-			{8900, false, false, fetchPartitionBytesMax}, {7900, true, false, fetchBytesLow}, {3900, true, false, fetchBytesPaused},
-			{1900, true, true, fetchBytesPaused}, {8900, true, false, fetchBytesLow}, {9900, false, false, fetchPartitionBytesMax},
+			{8900, false, false, conditionHealthy}, {7900, true, false, conditionFull},
+			{3900, true, false, conditionPaused}, {1900, true, true, conditionPaused},
+			{8900, true, false, conditionFull}, {9900, false, false, conditionHealthy},
 		} {
 			setFree(step.free)
 			s.wantNoSpace(id, false, step.producers)
 			s.wantNoSpace(id, true, step.urgent)
-			if got := s.open(id).fetchBytes(); got != step.fetchBytes {
-				t.Errorf("with %d free bytes a follower asks for %d, want %d", step.free, got, step.fetchBytes)
+			if got := s.open(id).spaceCondition(); got != step.reports {
+				t.Errorf("with %d free bytes a follower reports condition %d, want %d", step.free, got, step.reports)
 			}
 		}
 	})
@@ -120,16 +121,16 @@ func TestALeaderRefusesRecordsForAFullFollower(t *testing.T) {
 		s, _ := onSmallDisk(t)
 		id := s.replicated(1)
 		s.append(id)
-		fetch := func(maxBytes int) (bytes int) {
+		fetch := func(c condition) (bytes int) {
 			b, _ := s.img.Broker(2)
-			f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: maxBytes}
+			f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, condition: c}
 			return len(s.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})[0].Records)
 		}
-		for _, maxBytes := range []int{fetchBytesLow, fetchPartitionBytesMax, fetchBytesPaused} {
-			if got := fetch(maxBytes); (got == 0) != (maxBytes == fetchBytesPaused) {
-				t.Errorf("a follower that asks for %d bytes gets %d", maxBytes, got)
+		for _, c := range []condition{conditionFull, conditionHealthy, conditionPaused} {
+			if got := fetch(c); (got == 0) != (c == conditionPaused) {
+				t.Errorf("a follower in condition %d gets %d bytes", c, got)
 			}
-			s.wantNoSpace(id, false, maxBytes != fetchPartitionBytesMax)
+			s.wantNoSpace(id, false, c != conditionHealthy)
 			s.wantNoSpace(id, true, false)
 		}
 		s.change(id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})
@@ -143,7 +144,7 @@ func TestAFullFollowerThatStopsFetchingDoesNotStopThePartition(t *testing.T) {
 		s, _ := onSmallDisk(t)
 		id := s.replicated(1)
 		b, _ := s.img.Broker(2)
-		f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: fetchBytesLow}
+		f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, condition: conditionFull}
 		s.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})
 		time.Sleep(s.cfg.LagMax)
 		s.wantNoSpace(id, false, true)

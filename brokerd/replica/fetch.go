@@ -22,6 +22,8 @@ type FetchRequest struct {
 	MaxWait time.Duration
 	// MinBytes and MaxBytes bound all partitions together. The first record batch is returned even if it is larger.
 	MinBytes, MaxBytes int
+	// EndPolls asks for nothing but the end of the long polls in the follower's sessions.
+	EndPolls bool
 	// ReadCommitted makes a consumer read up to the last stable offset, and fills FetchResult.Aborted.
 	ReadCommitted bool
 	// AnyReplica lets an in-sync follower serve a consumer (KIP-392).
@@ -41,9 +43,14 @@ type FetchRequest struct {
 	Idle *time.Duration
 }
 
+// IsFollower reports whether a follower sent the fetch.
+func (r *FetchRequest) IsFollower() bool { return r.ReplicaID != ConsumerReplicaID }
+
 // FetchPartition is one partition of a fetch.
 type FetchPartition struct {
 	ID fsm.PartitionID
+	// condition is what a follower reports about its replica.
+	condition condition
 	// Offset is the first offset to read. A follower sends its log end offset.
 	Offset int64
 	// LogStartOffset is the follower's log start offset.
@@ -53,7 +60,7 @@ type FetchPartition struct {
 	// LastFetchedEpoch is the leader epoch of the record before Offset, or -1. The leader uses it to detect a diverging
 	// log (KIP-595).
 	LastFetchedEpoch int32
-	// MaxBytes limits the records from this partition. From a follower, see also fetchBytesLow and fetchBytesPaused.
+	// MaxBytes limits the records from this partition.
 	MaxBytes int
 }
 
@@ -74,14 +81,16 @@ type FetchResult struct {
 	Diverging *EpochEnd
 	// Redirect is set if the consumer should read from this follower instead. Records is then empty.
 	Redirect *int32
-	// LeaderID and LeaderEpoch identify the current leader, or are -1 if unknown.
-	LeaderID, LeaderEpoch int32
+	// ExpectedEpoch repeats FetchPartition.CurrentLeaderEpoch, which the client of a session sends only once.
+	ExpectedEpoch int32
+	// leaderEpoch is the leader epoch in which the read began.
+	leaderEpoch int32
 	// caughtUp is true if the caller has every record that it may read. A follower must also be in the maximal ISR, and the
 	// leader must have recorded its position.
 	caughtUp bool
 	// compacted is true if the topic is compacted. Its log can have empty batches, which a region cannot leave out.
 	compacted bool
-	// followerVerifies leaves the checksums to an in-sync follower. It reports a wrong one by fetching the same offset again.
+	// followerVerifies leaves the checksums to an in-sync follower. See asksForChecksums.
 	followerVerifies bool
 	// source is the partition that was read, or nil.
 	source *Partition
@@ -89,6 +98,14 @@ type FetchResult struct {
 	next int64
 	// delay is positive if the pacing of a copy has held back records. A read after that time may return them.
 	delay time.Duration
+}
+
+// newFetchResult returns a result without offsets and records.
+func newFetchResult(f FetchPartition, source *Partition, err error) FetchResult {
+	return FetchResult{
+		ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{},
+		ExpectedEpoch: f.CurrentLeaderEpoch, source: source,
+	}
 }
 
 // Size returns the size of the record batches.
@@ -135,31 +152,30 @@ type fetchServer struct {
 
 	// mu guards sessions, which lists the open sessions of each follower. It is acquired before contacts.mu.
 	mu       sync.RWMutex
-	sessions map[int32][]*FetchSession
+	sessions map[int32][]*Session
 }
 
 // Fetch reads partitions, and waits up to MaxWait for MinBytes. It returns early if a partition has an error or a
 // redirect, if the follower's log diverges or starts below the leader's, or if memory is too short for more records.
 //
 // A follower's fetch also reports its log end offset. It may advance the high watermark and add the follower to the ISR.
-// If it has no partitions, it ends the long polls of that follower's sessions.
 func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
 	return m.fetchServer.fetch(ctx, req)
 }
 
 func (fs *fetchServer) fetch(ctx context.Context, req FetchRequest) []FetchResult {
-	if req.ReplicaID != ConsumerReplicaID && len(req.Partitions) == 0 {
+	if req.EndPolls {
 		fs.endPolls(req.ReplicaID)
 		return nil
 	}
 	if req.Buffers == nil {
 		req.Buffers = heapBuffers{}
 	}
-	if req.ReplicaID != ConsumerReplicaID && fs.images.knowsBrokerEpoch(req) {
+	if req.IsFollower() && fs.images.knowsBrokerEpoch(req) {
 		fs.contacts.heard(req.ReplicaID, time.Now())
 	}
 	pass := fs.readAll(req, true)
-	if pass.complete && pass.needed == 0 || len(req.Partitions) == 0 {
+	if pass.final() || len(req.Partitions) == 0 {
 		return pass.results
 	}
 	if req.Waited != nil {
@@ -185,6 +201,9 @@ type readPass struct {
 	delay time.Duration
 }
 
+// final reports whether the pass is the response, without a wait for records or for memory.
+func (pass readPass) final() bool { return pass.complete && pass.needed == 0 }
+
 // repeat calls read whenever w is signalled or memory becomes available, until a pass is complete or MaxWait has passed.
 // It releases the records before it waits. Otherwise a client could hold memory for a minute by asking for one byte more
 // than the log contains.
@@ -192,9 +211,6 @@ type readPass struct {
 // The price is that each pass reads the records again. A last pass runs after MaxWait, to return what has arrived even
 // if it is less than MinBytes.
 func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, read func() readPass) []FetchResult {
-	if pass.complete && pass.needed == 0 {
-		return pass.results
-	}
 	ctx, cancel := context.WithTimeout(ctx, req.MaxWait)
 	defer cancel()
 	for {
@@ -236,8 +252,10 @@ func (w *waiter) await(ctx context.Context, delay time.Duration, idle *time.Dura
 
 // readAll reads every partition once. first is true for the first pass of a request.
 func (fs *fetchServer) readAll(req FetchRequest, first bool) readPass {
-	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first && fs.images.knowsBrokerEpoch(req)}
-	if !caller.isFollower() {
+	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch}
+	if req.IsFollower() {
+		caller.firstPass = first && fs.images.knowsBrokerEpoch(req)
+	} else {
 		caller.committed, caller.anyReplica, caller.near = req.ReadCommitted, req.AnyReplica, req.Near
 		caller.keepRegion = req.KeepRegion
 		caller.silenceMax = silenceMax(fs.lagMax, fs.fetchWaitMax)
@@ -292,12 +310,12 @@ func (i *images) knowsBrokerEpoch(req FetchRequest) bool {
 func (fs *fetchServer) readOne(f FetchPartition, caller reader, limit readLimit) FetchResult {
 	p, err := fs.contacts.requested(f.ID)
 	if err != nil {
-		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
+		return newFetchResult(f, nil, err)
 	}
 	var res FetchResult
 	var proposal *isrProposal
 	switch {
-	case caller.isFollower() && f.MaxBytes == fetchBytesPaused:
+	case f.condition == conditionPaused:
 		res, proposal = p.read(f, caller, readLimit{})
 	case caller.isFollower() && p.outsideISR(caller.replicaID):
 		res, proposal = fs.throttles.readLimited(p, f, caller, limit)
@@ -314,7 +332,7 @@ func (fs *fetchServer) readOne(f FetchPartition, caller reader, limit readLimit)
 // end offset. It returns false if a wait list is full.
 func (fs *fetchServer) addWaiter(w *waiter, req FetchRequest) bool {
 	ev := highWatermarkMoved
-	if req.ReplicaID != ConsumerReplicaID {
+	if req.IsFollower() {
 		ev = logChanged
 	}
 	for _, f := range req.Partitions {

@@ -76,7 +76,7 @@ type fetcher struct {
 
 	// The following fields are owned by run.
 	conn    *wire.Conn
-	session followerSession
+	session fetcherSession
 	backoff time.Duration
 	// flushes lists the durable partitions that got records in the last response.
 	flushes []flushWait
@@ -164,7 +164,7 @@ func (f *fetcher) run(ctx context.Context) {
 			f.all.handOver(f, round.leaving)
 		}
 		if len(f.session.partitions) == 0 {
-			f.session = followerSession{} // the round is not sent, so the leader's session is out of date
+			f.session = fetcherSession{} // the round is not sent, so the leader's session is out of date
 			f.status.succeeded()
 			f.sleep(ctx, round.next)
 			continue
@@ -282,13 +282,13 @@ func (f *fetcher) dial(ctx context.Context) (*wire.Conn, error) {
 		return nil, fmt.Errorf("broker %d has no listener %s", f.leader, f.cfg.listener)
 	}
 	return wire.Dial(ctx, l.Address(), wire.Options{
-		ClientID: fmt.Sprintf("broker-%d-fetcher", f.cfg.self), Dial: f.cfg.dial, Timeout: f.cfg.waitMax + fetchGrace,
+		ClientID: fetcherClientID(f.cfg.self), Dial: f.cfg.dial, Timeout: f.cfg.waitMax + fetchGrace,
 		Security: f.cfg.security, BrokerID: f.leader,
 	})
 }
 
 func (f *fetcher) disconnect() {
-	f.session = followerSession{}
+	f.session = fetcherSession{}
 	if f.conn != nil {
 		logIfError(f.cfg.logger, "cannot close the connection to the leader", f.conn.Close())
 		f.conn = nil
@@ -297,7 +297,7 @@ func (f *fetcher) disconnect() {
 
 // A partition that is added during a long poll must not wait for its end, which would add up to 500 ms to a failover.
 // Closing the connection ends the poll, but also the session, and the next request would list every partition. So the
-// follower sends a Fetch without partitions on another connection, and the leader ends the poll.
+// follower asks the leader on another connection to end the poll.
 
 // errInterrupted is returned when a poll was ended by closing its connection.
 var errInterrupted = errors.New("fetch interrupted: the set of partitions to fetch changed")
@@ -360,7 +360,7 @@ func (f *fetcher) askToEndPolls(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }() // the result is known
-	resp, err := conn.Request(ctx, f.newRequest(f.cfg.brokerEpoch()))
+	resp, err := conn.Request(ctx, newEndPolls(f.cfg.self, f.cfg.brokerEpoch()))
 	if err != nil {
 		return err
 	}

@@ -133,9 +133,9 @@ func TestANewPartitionEndsThePollAndKeepsTheSessionIfItCan(t *testing.T) {
 	}
 }
 
-func TestAFetchWithoutPartitionsEndsOnePollOfItsFollower(t *testing.T) {
+func TestEndPollsEndsOnePollOfItsFollower(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
-		end := func(follower int32) { s.Fetch(t.Context(), FetchRequest{ReplicaID: follower}) }
+		end := func(follower int32) { s.Fetch(t.Context(), FetchRequest{ReplicaID: follower, EndPolls: true}) }
 		want := func(what string, wait time.Duration) {
 			t.Helper()
 			begun := time.Now()

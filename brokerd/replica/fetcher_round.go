@@ -14,8 +14,8 @@ import (
 	"github.com/skiffmq/skiff/internal/wire"
 )
 
-// followerSession is the follower's side of a FetchSession. It ends with the connection.
-type followerSession struct {
+// fetcherSession is the follower's side of a Session. It ends with the connection.
+type fetcherSession struct {
 	// id is 0 until the leader has opened a session. Every request then lists all partitions and asks for one.
 	id, epoch int32
 	// brokerEpoch is this broker's epoch when the session began.
@@ -60,7 +60,7 @@ type fetchItem struct {
 func (f *fetcher) nextRound(now time.Time) round {
 	s := &f.session
 	if brokerEpoch := f.cfg.brokerEpoch(); s.id == 0 || s.brokerEpoch != brokerEpoch {
-		*s = followerSession{brokerEpoch: brokerEpoch, partitions: map[fsm.PartitionID]fetchItem{}}
+		*s = fetcherSession{brokerEpoch: brokerEpoch, partitions: map[fsm.PartitionID]fetchItem{}}
 	}
 	candidates := f.candidates()
 	r := round{items: make([]fetchItem, 0, len(candidates))}
@@ -126,17 +126,11 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 	return fetchItem{assignment: a, sent: position}, err == nil // an error means that the follower role has ended
 }
 
-// newRequest returns a Fetch request without partitions and without a session.
-func (f *fetcher) newRequest(brokerEpoch int64) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.SessionEpoch = wire.ReplicaFetchVersion, -1
-	req.ReplicaState.ID, req.ReplicaState.Epoch = f.cfg.self, brokerEpoch
-	return req
-}
-
 // request builds the Fetch request for a round.
 func (f *fetcher) request(r round, wait time.Duration) *kmsg.FetchRequest {
-	req := f.newRequest(f.session.brokerEpoch)
+	req := kmsg.NewPtrFetchRequest()
+	req.Version = wire.ReplicaFetchVersion
+	req.ReplicaState.ID, req.ReplicaState.Epoch = f.cfg.self, f.session.brokerEpoch
 	// Round up, or the fetcher would spin during the last millisecond of a partition's delay.
 	req.MaxWaitMillis = int32((wait + time.Millisecond - 1).Milliseconds())
 	req.MinBytes, req.MaxBytes = 1, f.all.responseBytesMax()
@@ -149,11 +143,7 @@ func (f *fetcher) request(r round, wait time.Duration) *kmsg.FetchRequest {
 			topics[item.sent.ID.Topic] = i
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{TopicID: item.sent.ID.Topic})
 		}
-		q := kmsg.NewFetchRequestTopicPartition()
-		q.Partition, q.CurrentLeaderEpoch = item.sent.ID.Partition, item.sent.CurrentLeaderEpoch
-		q.FetchOffset, q.LogStartOffset = item.sent.Offset, item.sent.LogStartOffset
-		q.LastFetchedEpoch, q.PartitionMaxBytes = item.sent.LastFetchedEpoch, int32(item.sent.MaxBytes)
-		req.Topics[i].Partitions = append(req.Topics[i].Partitions, q)
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions, encodePosition(item.sent))
 	}
 	for _, id := range r.forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: id.Topic, Partitions: []int32{id.Partition}})

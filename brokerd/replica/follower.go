@@ -26,11 +26,11 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 		return FetchPartition{}, err
 	}
 	f := FetchPartition{
-		ID: p.id, Offset: p.log.EndOffset(), LogStartOffset: p.log.StartOffset(),
-		CurrentLeaderEpoch: leaderEpoch, LastFetchedEpoch: lastRecordEpoch(p.log), MaxBytes: p.fetchBytes(),
+		ID: p.id, Offset: p.log.EndOffset(), LogStartOffset: p.log.StartOffset(), MaxBytes: fetchPartitionBytesMax,
+		CurrentLeaderEpoch: leaderEpoch, LastFetchedEpoch: lastRecordEpoch(p.log), condition: p.spaceCondition(),
 	}
-	if f.MaxBytes == fetchPartitionBytesMax && p.damaged() != nil {
-		f.MaxBytes = fetchBytesDamaged
+	if p.damaged() != nil {
+		f.condition = max(f.condition, conditionDamaged)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -73,7 +73,8 @@ func TestAnIdleFollowerStillGetsConsumers(t *testing.T) {
 
 func TestAPartitionStaysActiveUntilTheBrokerEpochOfItsFollowerIsRecorded(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
-		s.session.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: s.img.NextOffset(), Partitions: []FetchPartition{s.session.entries[s.p.id].position}})
+		s.session.Update([]FetchPartition{s.session.entries[s.p.id].position})
+		s.session.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: s.img.NextOffset()})
 		if len(s.session.active) != 1 {
 			t.Error("the leader would never record the new broker epoch")
 		}

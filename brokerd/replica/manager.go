@@ -217,7 +217,7 @@ func (m *Manager) assembleReplication(ctx context.Context) {
 	m.proposer = newProposer(controllerLink{cfg.NodeID, cfg.BrokerEpoch, cfg.Alter}, m.images, m.counters, m.logger)
 	m.throttles = &throttles{self: cfg.NodeID, images: m.images, copiesOut: newPacer(), copiesIn: newPacer()}
 	m.fetchServer = &fetchServer{
-		lagMax: cfg.LagMax, fetchWaitMax: cfg.FetchWaitMax, sessions: map[int32][]*FetchSession{},
+		lagMax: cfg.LagMax, fetchWaitMax: cfg.FetchWaitMax, sessions: map[int32][]*Session{},
 		images: m.images, partitions: m.partitions, contacts: m.contacts, throttles: m.throttles, proposer: m.proposer,
 	}
 	m.fetchers = newFetchers(ctx, &fetcherConfig{

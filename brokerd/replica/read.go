@@ -40,7 +40,7 @@ type readLimit struct {
 // read reads one partition. It returns a proposal if the caller is a follower that may now join the ISR.
 // The disk read runs without mu, between beginRead and endRead, so a slow read does not block producers.
 func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
-	res := FetchResult{ID: f.ID, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch, source: p}
+	res := newFetchResult(f, p, nil)
 	proposal, upTo, err := p.beginRead(f, caller, &res)
 	if res.Err = err; res.refuses() {
 		return res, proposal
@@ -66,7 +66,7 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 		caller.keepRegion(res.Region)
 		p.watchRegion(f.Offset, info.NextOffset)
 	}
-	if err := p.endRead(err, f.Offset, res.LeaderEpoch); err != nil {
+	if err := p.endRead(err, f.Offset, res.leaderEpoch); err != nil {
 		res.Err, res.Records, res.Region, res.Aborted = err, []byte{}, nil, nil
 	}
 	return res, proposal
@@ -81,7 +81,7 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult) (proposal *isrProposal, upTo int64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	res.LeaderID, res.LeaderEpoch, res.compacted = p.leaderID, p.leaderEpoch, p.settings.Compact
+	res.leaderEpoch, res.compacted = p.leaderEpoch, p.settings.Compact
 	if p.follower != nil && caller.anyReplica {
 		upTo, err = p.beginFollowerRead(f, caller, res)
 		return nil, upTo, err
@@ -116,7 +116,7 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 		return nil, p.leader.high, nil
 	}
 	if last := p.leader.followers[caller.replicaID]; last != nil {
-		res.followerVerifies = p.leader.isr.has(caller.replicaID) && (!caller.firstPass || last.end != f.Offset)
+		res.followerVerifies = p.leader.isr.has(caller.replicaID) && (!caller.firstPass || !asksForChecksums(f, last))
 	}
 	if caller.firstPass {
 		if proposal, err = p.recordFollowerFetch(f, caller); err != nil {
@@ -168,9 +168,10 @@ func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 // past a follower that has just reached it.
 func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrProposal, error) {
 	v := p.view()
-	fetch := followerFetch{broker: caller.replicaID, brokerEpoch: caller.replicaEpoch, offset: f.Offset, logStart: f.LogStartOffset}
-	fetch.full = f.MaxBytes == fetchBytesLow || f.MaxBytes == fetchBytesPaused
-	fetch.damaged = f.MaxBytes == fetchBytesDamaged
+	fetch := followerFetch{
+		broker: caller.replicaID, brokerEpoch: caller.replicaEpoch,
+		offset: f.Offset, logStart: f.LogStartOffset, condition: f.condition,
+	}
 	started := p.leader.startOf(caller.replicaID)
 	if err := p.leader.recordFetch(fetch, v); err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name(), err)

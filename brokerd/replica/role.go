@@ -33,8 +33,7 @@ type progress struct {
 	caughtUp    time.Time // when the follower last had all of the leader's records; zero if never
 	fetched     time.Time // time of the last fetch
 	leaderEnd   int64     // the leader's log end offset at the last fetch
-	full        bool      // whether the follower's disk was full at the last fetch
-	damaged     bool      // whether the follower's log had a corrupt batch at the last fetch
+	condition   condition // what the follower reported at the last fetch
 }
 
 // recordFetch updates the progress, like Kafka's Replica.updateFetchStateOrThrow.
@@ -50,7 +49,7 @@ func (p *progress) recordFetch(f followerFetch, leaderEnd int64, now time.Time) 
 		p.caughtUp = later(p.caughtUp, p.fetched)
 	}
 	p.end, p.start, p.brokerEpoch = f.offset, f.logStart, f.brokerEpoch
-	p.fetched, p.leaderEnd, p.full, p.damaged = now, leaderEnd, f.full, f.damaged
+	p.fetched, p.leaderEnd, p.condition = now, leaderEnd, f.condition
 }
 
 // withinLag reports whether the follower is caught up now, or was within replica.lag.time.max.ms.
@@ -153,8 +152,7 @@ type followerFetch struct {
 	brokerEpoch int64 // noEpoch from a broker that is not registered
 	offset      int64 // the follower's log end offset
 	logStart    int64
-	full        bool // the follower's disk has reached its reserve
-	damaged     bool // a read has found a corrupt batch in the follower's log
+	condition   condition
 }
 
 // recordFetch records a follower's position. It rejects brokers that are not replicas, and outdated broker epochs

@@ -16,7 +16,7 @@ import (
 // consumerTest is a leader of three empty partitions without followers, and a consumer's session with all of them.
 type consumerTest struct {
 	*testManager
-	session *ConsumerSession
+	session *Session
 	ids     []fsm.PartitionID
 	req     FetchRequest
 }
@@ -27,7 +27,7 @@ func runConsumerTest(t *testing.T, test func(t *testing.T, s *consumerTest)) {
 		time.Sleep(time.Until(epochZero)) // the timestamp of the test's records
 		s := &consumerTest{testManager: newTestManager(t)}
 		s.req = FetchRequest{ReplicaID: ConsumerReplicaID, MaxWait: 100 * time.Millisecond, MinBytes: 1, MaxBytes: 1 << 20}
-		s.session = s.OpenConsumerSession()
+		s.session = s.OpenSession(ConsumerReplicaID)
 		for topic := range byte(3) {
 			s.ids = append(s.ids, s.create(topic+1))
 			s.seek(int(topic), 0)

@@ -16,7 +16,7 @@ import (
 // sessionTest is a leader with one partition, and an open session of its follower, broker 2.
 type sessionTest struct {
 	*testManager
-	session *FetchSession
+	session *Session
 	p       *Partition
 }
 
@@ -26,10 +26,10 @@ func runSessionTest(t *testing.T, test func(t *testing.T, s sessionTest)) {
 		time.Sleep(time.Until(epochZero)) // the timestamp of the test's records
 		s := sessionTest{testManager: newTestManager(t)}
 		s.replicated(1)
-		s.p, s.session = s.partitions.all()[0], s.OpenFetchSession(2)
+		s.p, s.session = s.partitions.all()[0], s.OpenSession(2)
 		s.fetch(0)
 		test(t, s)
-		if s.session.Close(); len(s.p.waiters.sessions) != 0 {
+		if s.session.Close(); len(s.p.waiters.followers) != 0 {
 			t.Error("a closed session still watches the partition")
 		}
 	})
@@ -42,6 +42,7 @@ func (s sessionTest) fetch(offset ...int64) []FetchResult {
 	for _, end := range offset {
 		req.Partitions = append(req.Partitions, FetchPartition{ID: s.p.id, Offset: end, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
 	}
+	s.session.Update(req.Partitions)
 	return s.session.Fetch(s.t.Context(), req)
 }
 
@@ -95,14 +96,14 @@ func TestAProposedFollowerIsReadAgainOnlyAfterARejection(t *testing.T) {
 
 func TestSessionsAreLimited(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
-		var last *FetchSession
+		var last *Session
 		for range sessionsPerFollowerMax - 1 {
-			last = s.OpenFetchSession(2)
+			last = s.OpenSession(2)
 		}
-		if s.OpenFetchSession(2) != nil || s.OpenFetchSession(99) != nil {
+		if s.OpenSession(2) != nil || s.OpenSession(99) != nil {
 			t.Error("opened a session above the limit or for an unknown broker")
 		}
-		if last.Close(); s.OpenFetchSession(2) == nil {
+		if last.Close(); s.OpenSession(2) == nil {
 			t.Error("a closed session still counts")
 		}
 	})
@@ -171,7 +172,7 @@ func TestBusyPartitionsTakeTurnsInASession(t *testing.T) {
 		s.write(&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
 			TopicId: second.Topic.Bytes(), PartitionId: 1, Replicas: []int32{1, 2}, Isr: []int32{1, 2}, Leader: 1,
 		}}})
-		s.session.update(FetchPartition{ID: second, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+		s.session.Update([]FetchPartition{{ID: second, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}})
 		s.append(s.p.id)
 		s.append(second)
 		b, _ := s.img.Broker(2)
@@ -190,7 +191,7 @@ func TestBusyPartitionsTakeTurnsInASession(t *testing.T) {
 func TestASessionWatchesAPartitionThatOpensDuringTheFetch(t *testing.T) {
 	runSessionTest(t, func(t *testing.T, s sessionTest) {
 		id := fsm.PartitionID{Topic: fsm.UUID{15: 2}}
-		s.session.update(FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+		s.session.Update([]FetchPartition{{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}})
 		partition := &metadatav1.Partition{TopicId: id.Topic.Bytes(), Replicas: []int32{1, 2}, Isr: []int32{1, 2}, Leader: 1}
 		s.write(
 			&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "late", TopicId: id.Topic.Bytes()}}},

@@ -17,7 +17,7 @@ const (
 	// throttleDebtMax limits the delay after one large transfer. Kafka measures the rate over a similar window
 	// (replication.quota.window.num).
 	throttleDebtMax = 10 * time.Second
-	// throttlePoll is how often a follower checks that a delayed replica is still throttled. It may have joined the ISR.
+	// throttlePoll is how often a follower checks whether a delayed replica has joined the ISR.
 	throttlePoll = 250 * time.Millisecond
 	// copyPoll is how often a copy that waits for a place asks again, both here and at its leader.
 	copyPoll = 50 * time.Millisecond
@@ -139,13 +139,13 @@ func (t *throttles) pacedHere(p *Partition) (rank int, paced bool) {
 }
 
 // limitReceiving returns how long the next fetch of a partition must wait. For a copy it also lowers the byte limit of
-// position, unless that is a signal to the leader.
+// position, unless that carries a condition.
 func (f *fetcher) limitReceiving(a *assignment, position *FetchPartition, now time.Time) time.Duration {
 	if f.lane == laneCopies && !a.caughtUp {
 		if rank, paced := f.cfg.throttles.pacedHere(a.p); paced {
 			id := copyID{a.p.id, f.cfg.self}
 			wait := f.cfg.throttles.copiesIn.delay(id, rank, now)
-			if wait <= 0 && position.MaxBytes == fetchPartitionBytesMax {
+			if wait <= 0 && position.condition == conditionHealthy {
 				position.MaxBytes = f.cfg.throttles.copiesIn.size(id, now)
 			}
 			return wait

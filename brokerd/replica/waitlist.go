@@ -34,8 +34,8 @@ const (
 // waitList holds the waiters of one partition; Partition.mu guards it.
 type waitList struct {
 	waiting map[*waiter]event
-	// sessions and consumers are the fetch sessions of followers and of consumers that contain the partition.
-	sessions, consumers []*sessionEntry
+	// followers and consumers are the entries of the fetch sessions that contain the partition.
+	followers, consumers []*sessionEntry
 }
 
 // add registers w. It returns false if the list is full.
@@ -54,10 +54,10 @@ func (l *waitList) remove(w *waiter) { delete(l.waiting, w) }
 
 // listOf returns the list to which e belongs.
 func (l *waitList) listOf(e *sessionEntry) *[]*sessionEntry {
-	if e.session.consumer {
+	if !e.session.isFollower() {
 		return &l.consumers
 	}
-	return &l.sessions
+	return &l.followers
 }
 
 func (l *waitList) subscribe(e *sessionEntry) {
@@ -73,7 +73,7 @@ func (l *waitList) unsubscribe(e *sessionEntry) {
 // wake signals the waiters that wait for ev. A follower's session is notified of every event. A new high watermark wakes
 // it only if the follower serves consumers, and otherwise travels with the next response.
 func (l *waitList) wake(ev event) {
-	for _, e := range l.sessions {
+	for _, e := range l.followers {
 		e.notify(ev == logChanged || ev == highWatermarkMoved && e.session.servesConsumers.Load())
 	}
 	if ev == highWatermarkMoved {
@@ -90,7 +90,7 @@ func (l *waitList) wake(ev event) {
 
 // wakeAll signals all waiters after a role change.
 func (l *waitList) wakeAll() {
-	for _, e := range l.sessions {
+	for _, e := range l.followers {
 		e.notify(true)
 	}
 	for _, e := range l.consumers {
