@@ -231,13 +231,13 @@ func (p *Partition) replicated(a Appended) (done bool, err error) {
 		return true, p.failed
 	case p.leader == nil || p.leaderEpoch != a.LeaderEpoch:
 		return true, fmt.Errorf("%s: no longer leader in epoch %d: %w", p.name(), a.LeaderEpoch, ErrNotLeaderOrFollower)
-	case p.leader.high <= a.LastOffset && !plantedEarlyAck:
+	case p.leader.high <= a.LastOffset:
 		err := p.checkContact()
 		return err != nil, err
 	case p.leader.underMinISR(p.view()):
 		return true, fmt.Errorf("%s: ISR is %v: %w", p.name(), p.leader.isr.committed, ErrNotEnoughReplicasAfterAppend)
 	default:
-		if invariants.Enabled && !plantedEarlyAck { // the torture test must find the planted fault by itself
+		if invariants.Enabled {
 			p.assertAcknowledged(a)
 		}
 		return true, nil

@@ -67,20 +67,6 @@ func Binary(t testing.TB) string {
 	return path
 }
 
-// BinaryWithTag builds skiff with a build tag and returns its path. It ignores SKIFF_BIN.
-func BinaryWithTag(t testing.TB, tag string) string {
-	t.Helper()
-	SkipIfShort(t)
-	if run.build == nil {
-		t.Fatal("harness: TestMain does not call harness.Main")
-	}
-	path, err := compile("./cmd/skiff", "skiff-"+tag, tag)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 // NextBinary returns the path of a skiff binary that also supports a made-up next level of skiff.version.
 func NextBinary(t testing.TB) string {
 	t.Helper()
@@ -111,16 +97,17 @@ func build() (string, error) {
 }
 
 // compile builds a program into the run's directory. It uses -trimpath, like `make build`, to share the build cache.
-func compile(program, name string, tags ...string) (string, error) {
+func compile(program, name string) (string, error) {
+	tags := ""
 	if invariants.Enabled {
-		tags = append(tags, "invariants")
+		tags = "invariants"
 	}
 	root, err := moduleRoot()
 	if err != nil {
 		return "", err
 	}
 	path := filepath.Join(run.dir, name)
-	return path, runIn(root, "go", "build", "-trimpath", "-tags", strings.Join(tags, ","), "-o", path, program)
+	return path, runIn(root, "go", "build", "-trimpath", "-tags", tags, "-o", path, program)
 }
 
 func moduleRoot() (string, error) {

@@ -45,7 +45,7 @@ type Options struct {
 	Console bool
 	// Dir of the cluster's data; empty for a new one.
 	Dir string
-	// Binary overrides the skiff binary, for example with one built with a tag.
+	// Binary overrides the skiff binary, for example with NextBinary.
 	Binary string
 }
 

@@ -26,7 +26,10 @@ func main() {
 }
 
 func suites() []*Suite {
-	return []*Suite{&guard, &realRaft, &store, &node, &joining, &crashing, &rollback, &durable, &journal, &sendfile, &transactions, &simulatedQuick, &simulated, &simulatedCoordinators}
+	return []*Suite{
+		&guard, &realRaft, &store, &node, &joining, &crashing, &rollback, &durable, &journal, &sendfile, &torture,
+		&transactions, &simulatedQuick, &simulated, &simulatedCoordinators,
+	}
 }
 
 func runAll(ctx context.Context, only, mutant string) error {

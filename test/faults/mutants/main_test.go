@@ -10,12 +10,12 @@ import (
 
 var all = flag.Bool("mutants.all", false, "try every suite, not only the quickest")
 
-// By default the test runs only the mutants of the guard. -mutants.all runs the others too.
+// By default the test runs only the quickest suites. -mutants.all runs the others too.
 func TestTestsNoticeWhatIsMissing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: compiles and runs other tests")
 	}
-	tried := []*Suite{&guard, &simulatedQuick}
+	tried := []*Suite{&guard, &simulatedQuick, &torture}
 	if *all {
 		tried = suites()
 	}
@@ -73,12 +73,12 @@ func TestASurvivorIsReported(t *testing.T) {
 		script string
 		want   string // in the error; empty for none
 	}{
-		"noticed":        {`[ -z "$SKIFF_MUTANT" ] && echo "--- PASS: TestX (0.00s)" || { echo "--- FAIL: TestX (0.00s)"; exit 1; }`, ""},
-		"a panic":        {`[ -z "$SKIFF_MUTANT" ] && echo "--- PASS: TestX (0.00s)" || { echo "panic: I7"; exit 2; }`, ""},
+		"noticed":        {`[ -z "$MUTANT_SWITCHES" ] && echo "--- PASS: TestX (0.00s)" || { echo "--- FAIL: TestX (0.00s)"; exit 1; }`, ""},
+		"a panic":        {`[ -z "$MUTANT_SWITCHES" ] && echo "--- PASS: TestX (0.00s)" || { echo "panic: I7"; exit 2; }`, ""},
 		"not noticed":    {`echo "--- PASS: TestX (0.00s)"`, "passes despite the mutant"},
 		"never passes":   {`echo "--- FAIL: TestX (0.00s)"; exit 1`, "does not pass without"},
 		"no such test":   {`echo "testing: warning: no tests to run"; echo PASS`, "neither passed nor failed"},
-		"another's fail": {`[ -z "$SKIFF_MUTANT" ] && echo "--- PASS: TestX (0.00s)" || { echo "--- FAIL: TestXY (0.00s)"; exit 1; }`, "neither passed nor failed"},
+		"another's fail": {`[ -z "$MUTANT_SWITCHES" ] && echo "--- PASS: TestX (0.00s)" || { echo "--- FAIL: TestXY (0.00s)"; exit 1; }`, "neither passed nor failed"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

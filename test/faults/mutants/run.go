@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 )
@@ -20,6 +21,7 @@ type binary struct {
 	path string
 	dir  string // where its tests expect to run
 	args []string
+	env  []string
 	// timeout limits one test, because a mutant can make it hang.
 	timeout time.Duration
 	// sound holds the tests that passed without a mutant.
@@ -112,7 +114,7 @@ func (b *binary) test(ctx context.Context, name string, env, switches []string) 
 	args := append([]string{"-test.run", "^" + name + "$", "-test.v", "-test.timeout", b.timeout.String()}, b.args...)
 	cmd := exec.CommandContext(ctx, b.path, args...)
 	cmd.Dir = b.dir
-	cmd.Env = append(append(os.Environ(), env...), switchVariable+"="+strings.Join(switches, ","))
+	cmd.Env = append(slices.Concat(os.Environ(), b.env, env), switchVariable+"="+strings.Join(switches, ","))
 	out, err := cmd.CombinedOutput()
 	said = string(bytes.TrimSpace(out))
 	var exit *exec.ExitError

@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// switchVariable holds the switches that are set, separated by commas.
-const switchVariable = "SKIFF_MUTANT"
+// switchVariable holds the switches that are set, separated by commas. It does not begin with SKIFF_, because
+// `skiff up` hides such variables from its nodes.
+const switchVariable = "MUTANT_SWITCHES"
 
 // Suite is one test binary with its mutants.
 type Suite struct {
@@ -98,6 +99,8 @@ func (s *Suite) build(ctx context.Context, root, dir string) (*binary, error) {
 	b := &binary{
 		path: filepath.Join(dir, s.Name+".test"), dir: filepath.Join(root, filepath.FromSlash(s.Package)),
 		args: s.Args, timeout: cmp.Or(s.Timeout, testTimeout), sound: map[string]bool{},
+		// A test that starts real processes builds skiff itself. That build needs the edits too.
+		env: []string{"SKIFF_BIN=", fmt.Sprintf("GOFLAGS=%s '-overlay=%s'", os.Getenv("GOFLAGS"), overlay)},
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-ldflags=-s -w", "-overlay", overlay, "-o", b.path, s.Package)
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0") // shares the build cache with `make build`

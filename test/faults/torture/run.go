@@ -53,9 +53,8 @@ type Options struct {
 	Transactions bool
 	// Required lists keys of Report.Faults. A run with Transactions fails unless all have happened.
 	Required []string
-	// Binary and Set are for the cluster, see harness.Options.
-	Binary string
-	Set    []string
+	// Set is for the cluster, see harness.Options.
+	Set []string
 
 	// script, if not nil, injects the faults instead of a schedule. Its nodes have namespaces and disks of their own.
 	script func(*stage)
@@ -135,7 +134,7 @@ func (r *run) startCluster() {
 	}
 	cluster := harness.Options{
 		Dir: harness.NewDir(r.t), Controllers: cmp.Or(o.controllers, pickMax), Brokers: cmp.Or(o.brokers, pickMax),
-		Binary: o.Binary, Set: o.Set, Namespaces: needs(networkKinds), Secure: o.Secure,
+		Set: o.Set, Namespaces: needs(networkKinds), Secure: o.Secure,
 	}
 	if o.Secure {
 		cluster.Set = slices.Concat(secureSettings, o.Set)

@@ -102,19 +102,21 @@ func TestADurableTopicLosesNothingInAnyPowerCut(t *testing.T) {
 	}
 }
 
-// This build acknowledges acks=all before replication (I13). The Strand fault then loses records, and the checker must
-// report that.
+// Strand loses records if a leader acknowledges acks=all before replication (I13). test/faults/mutants plants that bug,
+// to show that the checker finds the loss.
 //
 // Sessions are long, so that the paused followers stay in the ISR even on a slow machine. Otherwise the old leader
 // would be elected again and nothing would be lost.
-func TestAPlantedEarlyAcknowledgementIsFound(t *testing.T) {
+func TestAStrandedLeaderLosesNothingAcknowledged(t *testing.T) {
 	t.Parallel()
 	report := torture.Run(t, torture.Options{
 		Seed: 1, For: time.Minute, StepsMax: 3, Kinds: []torture.Kind{torture.Strand},
-		Binary: harness.BinaryWithTag(t, "plantedfault"), Set: []string{"broker.session.timeout.ms=30000"},
+		Set: []string{"broker.session.timeout.ms=30000"},
 	})
 	t.Logf("summary: %s", report.Summary())
-	if report.Violations["lost"] == 0 {
-		t.Errorf("the planted early acknowledgement caused no detected loss: %s", report.Shown())
+	if report.Violations["lost"] > 0 {
+		t.Errorf("I13: acknowledged records were lost:\n%s", report.Shown())
+	} else if !report.OK() {
+		t.Error(report.Shown())
 	}
 }

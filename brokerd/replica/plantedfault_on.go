@@ -1,5 +1,0 @@
-//go:build plantedfault
-
-package replica
-
-const plantedEarlyAck = true
