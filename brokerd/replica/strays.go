@@ -16,7 +16,7 @@ import (
 )
 
 // strayKeeper moves logs to stray/ and deletes them there. It also lists the tails that may hold acknowledged records.
-// Only upkeep.run deletes and lists.
+// Only upkeep.run purges and lists.
 type strayKeeper struct {
 	self int32
 	// age, freeBytesMin and inventoryChanged are Config.StrayAge, Config.StrayFreeBytesMin and Config.InventoryChanged.
