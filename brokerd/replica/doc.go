@@ -20,6 +20,7 @@
 //	a follower that diverges      truncate.go; tail.go saves the records first
 //	a leader without followers    leadership_offer.go
 //	consumers                     closest.go chooses their replica; region.go sends from the file
+//	signals to the leader         signals.go
 //	other requests                listoffsets.go, deleterecords.go, transactions.go; request.go, errors.go
 //	reports                       stats.go, backlog.go, fetcher_status.go, directory_report.go
 //
@@ -58,7 +59,7 @@
 //
 // # Invariants
 //
-// The numbers are those of docs/internals/invariants.md.
+// The numbers are those of docs/internals/invariants.md. invariants.go has the checks at run time.
 //
 //	I12  Every member of the maximal ISR has reached the high watermark, which never falls within a leader epoch.
 //	I13  An acks=all record is acknowledged only when all ISR members, at least min.insync.replicas, have it.
