@@ -59,7 +59,7 @@ type Tolerance struct {
 //
 // The search changes a copy of the assignment, one or two replicas at a time. Only the difference between its start and
 // its end is copied, so taking back a step is free (docs/internals/design/replication.md#planner). Greedy steps meet
-// rules 1 to 4, and trim then searches for an equally even assignment that copies less. Both may miss a better one.
+// rules 1 to 4. They may miss an assignment that is as even and copies less.
 //
 // A running reassignment counts as finished. Brokers that are fenced, shutting down, cordoned or drained receive no
 // replicas, and rules 3 to 5 ignore them. So a restart of a broker in a balanced cluster gives an empty plan.
@@ -81,9 +81,6 @@ func Plan(img *fsm.Image, usage Usage, o PlanOptions) (*Proposal, error) {
 	p.spreadTopics()
 	optional, weights := !p.moving, slices.Clone(p.weights)
 	p.levelBytes()
-	if p.trim() && p.even() {
-		p.trim()
-	}
 	if optional && p.moving && !p.byCount && !p.worthStarting(weights) {
 		p = newPlanner(img, usage, o)
 		p.eachPartition(p.placeForced) // it moves nothing, and notes the problems
@@ -93,13 +90,10 @@ func Plan(img *fsm.Image, usage Usage, o PlanOptions) (*Proposal, error) {
 	return p.proposal(), nil
 }
 
-// even applies the rules for topics and bytes, and reports whether that changed the plan.
-func (p *planner) even() bool {
-	before := p.steps
-	p.spreadTopics()
-	p.levelBytes()
-	return p.steps > before
-}
+// span is the lowest and the highest weight of some brokers.
+type span struct{ low, high int64 }
+
+func (s span) with(other span) span { return span{min(s.low, other.low), max(s.high, other.high)} }
 
 // worthStarting reports whether a plan for bytes alone improves enough on the weights before it. Racks or large replicas
 // can keep brokers apart for good, and noise in the sizes would then start small moves at any time.

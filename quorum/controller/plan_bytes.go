@@ -8,8 +8,7 @@ import (
 // levelBytes evens out the weights of the brokers.
 //
 // It uses the cheapest transfers first. Swapping replicas of 10 GB and 9 GB copies 19 GB to shift 1 GB. A transfer must
-// shift at least a fifth of what it copies, and half between racks. Racks often cannot become even at any price, and
-// narrow finds the cases in which they can.
+// shift at least a fifth of what it copies, and half between racks. Racks often cannot become even at any price.
 func (p *planner) levelBytes() {
 	for _, yield := range [...]float64{0.9, 0.5, 0.2} {
 		p.levelWithHysteresis(&leveler{brokers: p.open, load: p.weights, shift: func(from, to *plannedBroker) (bool, func(*plannedBroker) bool) {

@@ -32,8 +32,6 @@ type plannedDisk struct {
 	// all running and planned moves, and before was final when the plan began.
 	peak, final, before int64
 	limits              [numFillLevels]int64
-	// ceiling is the highest final that trim accepts.
-	ceiling int64
 	// leaving is set if a running move frees space, and relieved if the plan moves replicas for that purpose.
 	leaving, relieved bool
 }

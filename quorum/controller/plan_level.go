@@ -205,7 +205,7 @@ type choice struct {
 }
 
 // choose prefers a step that copies nothing more. Among the others, it chooses the size that also evens out the topic's
-// bytes. trim later looks for smaller ones.
+// bytes.
 func (s *topicSpread) choose(from, to *plannedBroker) choice {
 	ideal := (s.topicWeights[from.index] - s.topicWeights[to.index]) / max(s.counts[from.index]-s.counts[to.index], 1)
 	queue := s.queues[from.index]

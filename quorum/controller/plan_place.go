@@ -24,7 +24,6 @@ func (p *planner) resume() {
 			}
 		}
 	}
-	p.resumed = p.steps > 0
 }
 
 func (p *planner) resumeMove(part *plannedPartition, m Move) {

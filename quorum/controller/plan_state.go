@@ -23,13 +23,11 @@ type planner struct {
 	countsOnly, byCount bool
 	// moving is set if a reassignment is running or planned. It selects the tighter tolerance.
 	moving bool
-	// resumed is set if the search has started from moves of PlanOptions.Previous.
-	resumed bool
 	// sample is how many candidates a search compares, and effort how many more all searches for bytes may try.
 	sample, effort int
-	// steps counts the steps taken, and trials is how many more trim may try.
-	steps, trials int
-	problems      []Problem
+	// steps counts the steps taken.
+	steps    int
+	problems []Problem
 }
 
 type plannedBroker struct {
@@ -60,8 +58,6 @@ type plannedTopic struct {
 	counts []int32
 	// leaders is like counts, for preferred leaders. levelLeaders sets it.
 	leaders []int64
-	// spans has the counts that trim accepts, by index. It is nil until trim needs it.
-	spans []span
 }
 
 type plannedPartition struct {
@@ -76,8 +72,6 @@ type plannedPartition struct {
 	// pinned allows only forced moves of the current replicas. fixed also keeps their order.
 	pinned, fixed bool
 	offline       bool
-	// listed is set if the partition is in trimmer.changed.
-	listed bool
 }
 
 const (
@@ -204,7 +198,6 @@ func (p *planner) weigh() {
 	}
 	p.byCount = p.countsOnly || total < p.Tolerance.Bytes*int64(len(p.open))
 	p.sample = min(max(1<<20/(len(p.parts)+1), 8), 512)
-	p.trials = trimTrials / (1 + len(p.parts)/15_000) // a trial in a large cluster mostly waits for memory
 	p.weights = make([]int64, len(p.brokers))
 	for _, t := range p.topics {
 		if len(t.parts) >= smallTopicPartitions {
@@ -217,18 +210,6 @@ func (p *planner) weigh() {
 			for _, b := range part.to {
 				p.account(part, b, 1)
 			}
-		}
-	}
-}
-
-// listHeld renews the lists of the brokers' partitions.
-func (p *planner) listHeld() {
-	for _, b := range p.brokers {
-		b.held = b.held[:0]
-	}
-	for _, part := range p.parts {
-		for _, b := range part.to {
-			b.held = append(b.held, part)
 		}
 	}
 }
@@ -269,6 +250,11 @@ func (part *plannedPartition) key() fsm.PartitionID {
 
 func (part *plannedPartition) isOn(b *plannedBroker) bool  { return slices.Contains(part.to, b) }
 func (part *plannedPartition) wasOn(b *plannedBroker) bool { return slices.Contains(part.from, b) }
+
+// copies reports whether the plan copies the partition.
+func (part *plannedPartition) copies() bool {
+	return slices.ContainsFunc(part.to, func(b *plannedBroker) bool { return !part.wasOn(b) })
+}
 
 // count returns the number of the topic's replicas on a broker.
 func (t *plannedTopic) count(b *plannedBroker) int {

@@ -21,7 +21,10 @@ func TestBalancerEndsSafelyAndCopiesLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.run(); c.err == nil {
-			ratios = append(ratios, c.checkEnd())
+			ratio := c.checkEnd()
+			if ratios = append(ratios, ratio); ratio > ratioUsual {
+				t.Logf("seed %d (%s) copies %.2f times the lower bound", seed, c.kind, ratio)
+			}
 		}
 		if c.err != nil {
 			t.Errorf("seed %d (%s): %v", seed, c.kind, c.err)
@@ -29,6 +32,9 @@ func TestBalancerEndsSafelyAndCopiesLittle(t *testing.T) {
 			t.Errorf("seed %d (%s): %q", seed, c.kind, c.misses)
 		}
 		moves, failovers, restarts = moves+c.moves, failovers+c.failovers, restarts+c.restarts
+	}
+	if err := checkRatios(ratios); err != nil {
+		t.Error(err)
 	}
 	if slices.Sort(ratios); len(ratios) > 0 {
 		t.Logf("%d moves, %d failovers, %d restarts; bytes to bound: median %.2f, 90th percentile %.2f, most %.2f",

@@ -10,8 +10,24 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// ratioMax limits the bytes that a run copies, as a multiple of the lower bound.
-const ratioMax = 1.3
+// The limits of the bytes that a run copies, as multiples of the lower bound. The planner is greedy, so a few large
+// replicas can lead it to a dearer plan.
+const (
+	// ratioUsual holds for usualPercent of the starts.
+	ratioUsual, usualPercent = 1.3, 98
+	// ratioMax holds for every start.
+	ratioMax = 2.0
+)
+
+// checkRatios checks the ratios of all starts against ratioUsual.
+func checkRatios(ratios []float64) error {
+	above := slices.DeleteFunc(slices.Clone(ratios), func(ratio float64) bool { return ratio <= ratioUsual })
+	if 100*len(above) > (100-usualPercent)*len(ratios) {
+		return fmt.Errorf("%d of %d starts copy more than %.1f times the lower bound, want at most %d %%: %.2f",
+			len(above), len(ratios), ratioUsual, 100-usualPercent, above)
+	}
+	return nil
+}
 
 // checker follows the changes of the partitions. It keeps the first violation of a safety rule in err. Waste goes into
 // misses, and the run continues.
@@ -197,8 +213,8 @@ func (k *checker) checkEnd() float64 {
 		return 1
 	}
 	moved := float64(k.moved)
-	// The search for a bound stops when it has passed the limit, so a ratio just below ratioMax may be much too high.
-	ratio := moved / newGoal(k.s, k.end).lowerBound(moved/ratioMax*1.001)
+	// The search for a bound stops once it has passed the limit, so a ratio just below ratioUsual may be far too high.
+	ratio := moved / newGoal(k.s, k.end).lowerBound(moved/ratioUsual*1.001)
 	if ratio > ratioMax {
 		k.misses = append(k.misses, fmt.Sprintf("too many bytes: %.2f times the lower bound", ratio))
 	}
@@ -227,7 +243,7 @@ func TestEachCheckCanFail(t *testing.T) {
 		"the leaders are uneven":     func(k *checker) { k.checkEnd() },
 		"a disk stays full":          func(k *checker) { k.s.brokers[0].capacity = 200; k.checkEnd() },
 		"the bytes are uneven":       func(k *checker) { k.checkEnd() },
-		"too many bytes":             func(k *checker) { move(k, 0, 2, 3); k.moved += 100; k.checkEnd() },
+		"too many bytes":             func(k *checker) { move(k, 0, 2, 3); k.moved += 300; k.checkEnd() },
 	} {
 		s := &start{kind: "fourth", topics: [][]partition{{{100, []int32{0, 1}}, {100, []int32{0, 1}}}}}
 		for _, rack := range "abab" {
@@ -236,6 +252,16 @@ func TestEachCheckCanFail(t *testing.T) {
 		k := newChecker(s)
 		if plant(k); !strings.Contains(fmt.Sprint(k.err, k.misses), want) {
 			t.Errorf("expected %q, got %v and %v", want, k.err, k.misses)
+		}
+	}
+}
+
+func TestTwoStartsInAHundredMayCopyMore(t *testing.T) {
+	t.Parallel()
+	for above, wantError := range map[int]bool{0: false, 2: false, 3: true} {
+		ratios := slices.Concat(slices.Repeat([]float64{1.3}, 100-above), slices.Repeat([]float64{1.31}, above))
+		if err := checkRatios(ratios); (err != nil) != wantError {
+			t.Errorf("%d of 100 starts above the limit: got %v, want an error: %t", above, err, wantError)
 		}
 	}
 }

@@ -8,17 +8,6 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// The greedy steps move the replica of 40 GiB, and then need others to make up for it.
-func TestTrimFindsTheSmallReplicasThatAreEnough(t *testing.T) {
-	t.Parallel()
-	f := newPlanFixture(t, "..")
-	f.topic("foo", 4, func(i int) (int64, []int32) { return []int64{40, 40, 1, 1}[i] * planGiB, []int32{1} })
-	f.singles(2, 10, 8*planGiB)
-	if p := f.balance(PlanOptions{}); p.Bytes() != 2*planGiB {
-		t.Fatalf("%+v", p.Moves)
-	}
-}
-
 func TestNextPlanContinuesThePreviousOne(t *testing.T) {
 	t.Parallel()
 	dice := rand.New(rand.NewPCG(7, 8))
