@@ -42,7 +42,7 @@ linters:
             - google.golang.org/protobuf
         controller:
           list-mode: strict
-          files: ["**/quorum/controller/**", "**/quorum/membership/**", "!$test"]
+          files: ["**/quorum/controller/**", "**/quorum/membership/**", "**/quorum/planner/**", "!$test"]
           allow:
             - $gostd
             - github.com/skiffmq/skiff/proto
@@ -50,6 +50,7 @@ linters:
             - github.com/skiffmq/skiff/fsm/authorizer
             - github.com/skiffmq/skiff/fsm/topicconfig
             - github.com/skiffmq/skiff/quorum/membership
+            - github.com/skiffmq/skiff/quorum/planner
             - google.golang.org/protobuf
         partlog:
           list-mode: strict
@@ -138,7 +139,7 @@ linters:
     rules:
       # The clock, randomness and I/O are forbidden only in the pure packages, and only outside their tests.
       - linters: [forbidigo]
-        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|recovery)/[^/]+|brokerd/(group/state(/(assignor|consumer))?|txn/state|shard/machine|pattern|series)/[^/]+|cmd/app/(text/human|inspect/(past|(groups/)?lag))/[^/]+|brokerd/replica/(role|isr|watermark))\.go$
+        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|planner|recovery)/[^/]+|brokerd/(group/state(/(assignor|consumer))?|txn/state|shard/machine|pattern|series)/[^/]+|cmd/app/(text/human|inspect/(past|(groups/)?lag))/[^/]+|brokerd/replica/(role|isr|watermark))\.go$
         text: pure package
       - linters: [forbidigo]
         path: _test\.go$

@@ -314,7 +314,7 @@ selected() {
 
 # These packages only compute, and no test of theirs has a real timeout. So CI can run them at the lowest priority.
 computing_suites=(./test/sim ./test/sim/balancing ./test/harness/records ./test/faults/transactions ./test/rules)
-computing_packages=(./brokerd/brokerdtest ./brokerd/recordbatch ./fsm ./quorum/active ./quorum/controller)
+computing_packages=(./brokerd/brokerdtest ./brokerd/recordbatch ./fsm ./quorum/active ./quorum/controller ./quorum/planner)
 
 computing() {
 	local status=0

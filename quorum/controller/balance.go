@@ -8,6 +8,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // A plan costs about 10 µs for each partition. The pause after a plan grows with the cluster, so that planning takes
@@ -38,7 +39,7 @@ type Balancer struct {
 	// latest is the outcome of the latest plan, or nil.
 	latest *balanceOutcome
 	// previous is the plan that the next one continues, if the brokers still have the roles in previousRoles.
-	previous      *Proposal
+	previous      *planner.Proposal
 	previousRoles string
 	// progressAt is when latest.progress last changed.
 	progressAt time.Time

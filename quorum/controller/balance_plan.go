@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // maxListedMoves bounds the moves in a response, and those that one request starts (I20).
@@ -21,7 +22,7 @@ type BalanceInput struct {
 	// onlyRemovals limits the plan to the moves that empty the brokers in removing.
 	onlyRemovals bool
 	// previous is the plan to continue, or nil.
-	previous *Proposal
+	previous *planner.Proposal
 }
 
 func (e *Env) balanceInput(s *survey) *BalanceInput {
@@ -51,7 +52,7 @@ func PrepareBalance(img *fsm.Image, env *Env, remove []int32) Decision[*BalanceI
 // decisions that need a plan. They run on a later image, and skip what has changed since.
 type BalancePlan struct {
 	*BalanceInput
-	proposal *Proposal
+	proposal *planner.Proposal
 	// incoming sums up the running copies by destination, and running counts the reassignments.
 	incoming map[int32]copies
 	running  int32
@@ -73,9 +74,9 @@ type hopelessMove struct {
 
 // Plan runs the planner. It visits every partition, so the event loop must not call it.
 func (in *BalanceInput) Plan() (*BalancePlan, error) {
-	p := &BalancePlan{BalanceInput: in, proposal: &Proposal{}, incoming: map[int32]copies{}, laggard: -1, leaving: map[int32]bool{}}
+	p := &BalancePlan{BalanceInput: in, proposal: &planner.Proposal{}, incoming: map[int32]copies{}, laggard: -1, leaving: map[int32]bool{}}
 	usage := in.usage.Usage(in.img)
-	o := PlanOptions{
+	o := planner.PlanOptions{
 		Exclude: in.removing, ForcedOnly: in.onlyRemovals, Previous: in.previous,
 		ManualTopics: in.ExcludedTopics, Settled: map[fsm.PartitionID]bool{}, Vacated: map[fsm.PartitionID][]int32{},
 	}
@@ -94,11 +95,11 @@ func (in *BalanceInput) Plan() (*BalancePlan, error) {
 		}
 	}
 	var err error
-	if p.proposal, err = Plan(in.img, usage, o); err != nil {
+	if p.proposal, err = planner.Plan(in.img, usage, o); err != nil {
 		return nil, fmt.Errorf("plan moves: %w", err)
 	}
 	// The planner also empties unregistered brokers. The balancer gives those time to return, like any other.
-	p.proposal.Moves = slices.DeleteFunc(p.proposal.Moves, func(m Move) bool {
+	p.proposal.Moves = slices.DeleteFunc(p.proposal.Moves, func(m planner.Move) bool {
 		return !containsAny(m.From, o.Exclude) && !containsAny(m.From, o.Dead) &&
 			(in.onlyRemovals || slices.ContainsFunc(m.From, func(id int32) bool { return !in.brokers[id].registered }))
 	})
@@ -145,7 +146,7 @@ func (p *BalancePlan) reviewVacated(m fsm.Mark, vacated map[fsm.PartitionID][]in
 }
 
 // reviewPartition notes the partition's running copies, its lagging replicas, and those that must leave.
-func (p *BalancePlan) reviewPartition(id fsm.PartitionID, part *fsm.Partition, usage Usage) {
+func (p *BalancePlan) reviewPartition(id fsm.PartitionID, part *fsm.Partition, usage planner.Usage) {
 	if len(part.Adding)+len(part.Removing) > 0 {
 		p.running++
 	}
@@ -166,7 +167,7 @@ func (p *BalancePlan) reviewPartition(id fsm.PartitionID, part *fsm.Partition, u
 			}
 			continue
 		}
-		copied := usage.Copied[ReplicaID{Partition: id, Broker: broker}]
+		copied := usage.Copied[planner.ReplicaID{Partition: id, Broker: broker}]
 		left := max(usage.Sizes[id]-copied, 0)
 		p.incoming[broker] = p.incoming[broker].plus(left)
 		if leaves {
@@ -208,12 +209,12 @@ func (p *BalancePlan) whyCannotCopy(broker int32, part *fsm.Partition, lacks int
 }
 
 // outcome describes the plan, with the moves that are still to start.
-func (p *BalancePlan) outcome(moves []Move) *balanceOutcome {
+func (p *BalancePlan) outcome(moves []planner.Move) *balanceOutcome {
 	o := &balanceOutcome{at: p.now, plan: p.describe(moves), running: p.running}
 	auto := p.Mode == topicconfig.BalanceAuto
 	for _, problem := range p.proposal.Problems {
-		dead := slices.Contains(p.dead, problem.Broker) && problem.Code != ProblemRacks // a copy in the same rack beats none
-		if full := problem.Code == ProblemDiskFull; slices.Contains(p.removing, problem.Broker) && !full || auto && (dead || full && p.fillsItsDisk(problem.Broker)) {
+		dead := slices.Contains(p.dead, problem.Broker) && problem.Code != planner.ProblemRacks // a copy in the same rack beats none
+		if full := problem.Code == planner.ProblemDiskFull; slices.Contains(p.removing, problem.Broker) && !full || auto && (dead || full && p.fillsItsDisk(problem.Broker)) {
 			o.problems = append(o.problems, problemText(problem))
 		}
 	}
@@ -229,17 +230,17 @@ func (p *BalancePlan) outcome(moves []Move) *balanceOutcome {
 // fillsItsDisk reports whether a broker's replicas take at least 1 % of its disks. Otherwise other files fill them, as on
 // a laptop, and no move could help.
 func (p *BalancePlan) fillsItsDisk(broker int32) bool {
-	return slices.ContainsFunc(p.proposal.Brokers, func(b BrokerPlan) bool { return b.ID == broker && b.Before.Bytes*100 >= b.Capacity })
+	return slices.ContainsFunc(p.proposal.Brokers, func(b planner.BrokerPlan) bool { return b.ID == broker && b.Before.Bytes*100 >= b.Capacity })
 }
 
-func problemText(problem Problem) string {
+func problemText(problem planner.Problem) string {
 	if problem.Partitions > 1 {
 		return fmt.Sprintf("%s (%d partitions are affected)", problem.Text, problem.Partitions)
 	}
 	return problem.Text
 }
 
-func (p *BalancePlan) describe(moves []Move) *controllerv1.BalancePlan {
+func (p *BalancePlan) describe(moves []planner.Move) *controllerv1.BalancePlan {
 	plan := &controllerv1.BalancePlan{NumMoves: int32(len(moves)), CountsOnly: p.proposal.CountsOnly}
 	for i, m := range moves {
 		if plan.Bytes += m.Bytes; i < maxListedMoves {
@@ -251,10 +252,10 @@ func (p *BalancePlan) describe(moves []Move) *controllerv1.BalancePlan {
 	return plan
 }
 
-// BalanceReasonPrefix starts the reason code of every move that the balancer chose. The [MoveCode] follows.
+// BalanceReasonPrefix starts the reason code of every move that the balancer chose. The [planner.MoveCode] follows.
 const BalanceReasonPrefix = "balance_"
 
-func moveReason(m Move) *metadatav1.Reason {
+func moveReason(m planner.Move) *metadatav1.Reason {
 	return &metadatav1.Reason{Code: BalanceReasonPrefix + string(m.Code), Text: m.Reason}
 }
 

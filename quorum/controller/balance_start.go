@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // The balancer starts few moves at a time, because a started move goes on during a rolling restart, and the next plan
@@ -47,9 +48,9 @@ func (p *BalancePlan) StartMoves(img *fsm.Image, env *Env) Decision[int] {
 		st.giveUpHopeless()
 		all := s.automatic() && p.automatic() && p.laggard < 0 && slices.Equal(s.dead, p.dead)
 		// Preferred leaders change last, because every copy can change the best choice.
-		copying := p.running > 0 || slices.ContainsFunc(waiting, func(m Move) bool { return m.Code != MoveLeaders })
-		waiting = st.startSome(func(m Move) bool {
-			return all && (m.Code != MoveLeaders || !copying) || containsAny(m.From, s.removing)
+		copying := p.running > 0 || slices.ContainsFunc(waiting, func(m planner.Move) bool { return m.Code != planner.MoveLeaders })
+		waiting = st.startSome(func(m planner.Move) bool {
+			return all && (m.Code != planner.MoveLeaders || !copying) || containsAny(m.From, s.removing)
 		})
 		st.updateMarks()
 	}
@@ -107,7 +108,7 @@ type starter struct {
 	// moves has the current image, and validates each move like an operator's.
 	moves   *moving
 	batches []*metadatav1.Batch
-	started []Move
+	started []planner.Move
 	// marked counts the marks of the started moves.
 	marked int
 	// refusal is the error of the first move that failed that validation.
@@ -126,7 +127,7 @@ func (st *starter) unchanged(id fsm.PartitionID) (fsm.Partition, bool) {
 }
 
 // startSome starts the allowed moves whose destinations are not busy, and returns the others.
-func (st *starter) startSome(allowed func(Move) bool) (waiting []Move) {
+func (st *starter) startSome(allowed func(planner.Move) bool) (waiting []planner.Move) {
 	incoming := maps.Clone(st.plan.incoming)
 	for i, m := range st.plan.proposal.Moves {
 		if len(st.started) == maxMovesPerRound {
@@ -145,15 +146,15 @@ func (st *starter) startSome(allowed func(Move) bool) (waiting []Move) {
 	return waiting
 }
 
-func isUrgent(m Move) bool {
-	return m.Code == MoveBrokerDead || m.Code == MoveBrokerRemoved || m.Code == MoveDiskFull
+func isUrgent(m planner.Move) bool {
+	return m.Code == planner.MoveBrokerDead || m.Code == planner.MoveBrokerRemoved || m.Code == planner.MoveDiskFull
 }
 
 // start starts a move if it is still valid, and reports whether it did.
 //
 // A partition with a lagging replica moves only if that is urgent, because a copy adds to its leader's load. A removal
 // waits rather than lose a rack, for example while the rack's other broker is down.
-func (st *starter) start(m Move) bool {
+func (st *starter) start(m planner.Move) bool {
 	img, env := st.moves.img, st.moves.env
 	part, ok := st.unchanged(m.ID)
 	if !ok || len(part.ISR) < len(part.Replicas) && !isUrgent(m) || !allOf(m.Added(), active(img)) ||
@@ -174,7 +175,7 @@ func (st *starter) start(m Move) bool {
 
 // marksOf returns the marks that keep later plans from undoing a move. A dead or removed broker gets none; see
 // reviewVacated.
-func (st *starter) marksOf(m Move) []*metadatav1.Record {
+func (st *starter) marksOf(m planner.Move) []*metadatav1.Record {
 	img, env := st.moves.img, st.moves.env
 	if len(m.Added()) == 0 || !mayMarkMoves(img, st.marked+1) {
 		return nil

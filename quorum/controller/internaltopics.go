@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // growthWait is how long a broker must be active before an internal topic grows. Brokers that start together are then
@@ -80,7 +81,7 @@ func (g *replicaGrowth) decide() []*metadatav1.Batch {
 			g.records = append(g.records, env.mark(movedKey(id)).Record()) // see addedByBalancer
 		}
 	}
-	return env.batches(g.img, reason(BalanceReasonPrefix+string(MoveReplicationFactor),
+	return env.batches(g.img, reason(BalanceReasonPrefix+string(planner.MoveReplicationFactor),
 		"%s has %s=%d, and brokers %v can receive replicas", name, topicconfig.TargetReplicas, g.target, g.open), g.records)
 }
 

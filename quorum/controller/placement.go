@@ -21,7 +21,7 @@ import (
 //	partition 2: C1 A1 B1
 //
 // Starting points are random, so that many small topics do not all begin on the same broker. Existing load is ignored;
-// [Plan] corrects that.
+// package planner corrects that.
 //
 // Racks of unequal size give unequal load. With one broker in rack A, three in rack B and two replicas, the broker in A
 // has a replica of every partition.

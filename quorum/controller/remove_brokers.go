@@ -8,6 +8,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // RemoveBrokers starts the removal of brokers: it marks and drains them. The balancer then moves their replicas in every
@@ -103,7 +104,7 @@ func (p *BalancePlan) checkPossible(img *fsm.Image, env *Env, begun []int32) *Re
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED, "not all brokers have reported their disk usage yet; retry in a moment")
 	}
 	for _, problem := range p.proposal.Problems {
-		if problem.Code != ProblemDiskFull && slices.Contains(p.removing, problem.Broker) {
+		if problem.Code != planner.ProblemDiskFull && slices.Contains(p.removing, problem.Broker) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "broker %d cannot be emptied: %s%s",
 				problem.Broker, problemText(problem), ifLost(img, problem))
 		}
@@ -112,14 +113,14 @@ func (p *BalancePlan) checkPossible(img *fsm.Image, env *Env, begun []int32) *Re
 }
 
 // ifLost says how to remove a broker that is down and will not return, although the plan has a problem.
-func ifLost(img *fsm.Image, problem Problem) string {
+func ifLost(img *fsm.Image, problem planner.Problem) string {
 	b, registered := img.Broker(problem.Broker)
 	switch {
 	case registered && !b.Fenced:
 		return ""
-	case problem.Code == ProblemRacks && registered:
+	case problem.Code == planner.ProblemRacks && registered:
 		return fmt.Sprintf(". If the rack is lost, run `skiff broker unregister %d` first", b.ID)
-	case problem.Code == ProblemOffline:
+	case problem.Code == planner.ProblemOffline:
 		return fmt.Sprintf(". If its disk is lost, delete the topic, or give up the records as `skiff explain broker %d` says", problem.Broker)
 	}
 	return ""

@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // undeletePartitionEpochs is added to the leader epoch to get an undeleted partition's first partition epoch. Logs do
@@ -209,7 +210,7 @@ func (u *undeletion) spreadLeaders() {
 			brokers[id] = true
 		}
 	}
-	levelPreferences(slices.Sorted(maps.Keys(brokers)), lists)
+	planner.LevelPreferences(slices.Sorted(maps.Keys(brokers)), lists)
 }
 
 // configs restores the topic's configs. Those that this build rejects are dropped and listed in the reply.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // cmdUsage sends a usage report, in GiB: "usage 1 free=40,10 foo-0=30". Each disk has 100 GiB and a reserve of 1 GiB.
@@ -50,9 +51,9 @@ func (w *world) cmdDescribeUsage(*datadriven.TestData) string {
 	}
 	var out strings.Builder
 	for _, broker := range slices.Sorted(maps.Keys(got)) {
-		fmt.Fprintf(&out, "broker %d: %s free", broker, bytesText(got[broker].Directories[0].GetFreeBytes()))
+		fmt.Fprintf(&out, "broker %d: %s free", broker, planner.BytesText(got[broker].Directories[0].GetFreeBytes()))
 		for _, id := range slices.SortedFunc(maps.Keys(got[broker].Sizes), comparePartitions) {
-			fmt.Fprintf(&out, ", %s-%d has %s", w.topicName(id.Topic.Bytes()), id.Partition, bytesText(got[broker].Sizes[id]))
+			fmt.Fprintf(&out, ", %s-%d has %s", w.topicName(id.Topic.Bytes()), id.Partition, planner.BytesText(got[broker].Sizes[id]))
 		}
 		out.WriteString("\n")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // usagePageReplicas ends a page of DescribeUsage after the broker that reaches it. That keeps a response at a few
@@ -72,9 +73,9 @@ func (s UsageSnapshot) AddPage(page *controllerv1.DescribeUsageResponse) error {
 	return nil
 }
 
-// Usage returns the input of [Plan]. It visits every partition, so the event loop must not call it.
-func (s UsageSnapshot) Usage(img *fsm.Image) Usage {
-	u := Usage{Sizes: map[fsm.PartitionID]int64{}, Copied: map[ReplicaID]int64{}, Directories: s.directories(img)}
+// Usage returns the input of [planner.Plan]. It visits every partition, so the event loop must not call it.
+func (s UsageSnapshot) Usage(img *fsm.Image) planner.Usage {
+	u := planner.Usage{Sizes: map[fsm.PartitionID]int64{}, Copied: map[planner.ReplicaID]int64{}, Directories: s.directories(img)}
 	for topic := range img.Topics() {
 		for n, p := range topic.Partitions() {
 			id := fsm.PartitionID{Topic: topic.ID(), Partition: n}
@@ -82,7 +83,7 @@ func (s UsageSnapshot) Usage(img *fsm.Image) Usage {
 				u.Sizes[id] = size
 			}
 			for _, broker := range p.Adding {
-				u.Copied[ReplicaID{Partition: id, Broker: broker}] = s[broker].Sizes[id]
+				u.Copied[planner.ReplicaID{Partition: id, Broker: broker}] = s[broker].Sizes[id]
 			}
 		}
 	}
@@ -114,7 +115,7 @@ func (s UsageSnapshot) bytesOn(img *fsm.Image, broker int32) (bytes int64) {
 
 // directories returns the log directories by broker. Strays count as free space, because a broker deletes them before
 // it refuses a record. So do the replicas that become strays with the broker's next report.
-func (s UsageSnapshot) directories(img *fsm.Image) map[int32][]DirectoryUsage {
+func (s UsageSnapshot) directories(img *fsm.Image) map[int32][]planner.DirectoryUsage {
 	reclaimable := map[string]int64{}
 	for id, b := range s {
 		if len(b.Directories) == 0 {
@@ -127,10 +128,10 @@ func (s UsageSnapshot) directories(img *fsm.Image) map[int32][]DirectoryUsage {
 		fullest := slices.MinFunc(b.Directories, func(x, y *controllerv1.DirectoryUsage) int { return cmp.Compare(freeShare(x), freeShare(y)) })
 		reclaimable[diskOf(fullest)] += b.departed(img, id)
 	}
-	all := make(map[int32][]DirectoryUsage, len(s))
+	all := make(map[int32][]planner.DirectoryUsage, len(s))
 	for id, b := range s {
 		for _, d := range b.Directories {
-			all[id] = append(all[id], DirectoryUsage{
+			all[id] = append(all[id], planner.DirectoryUsage{
 				ID: fsm.UUID(d.GetDirectory()), FileSystem: d.GetFileSystem(),
 				Capacity: d.GetCapacityBytes(), Free: min(d.GetFreeBytes()+reclaimable[diskOf(d)], d.GetCapacityBytes()),
 			})

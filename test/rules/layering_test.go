@@ -44,6 +44,7 @@ var layers = []string{
 	"fsm/access",
 
 	"quorum/membership",
+	"quorum/planner",
 	"quorum/controller",
 	"quorum/active",
 	"quorum/feed",

@@ -12,6 +12,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 func directoryOf(id int32) []byte { return fsm.UUID{0xd1, byte(id), 1}.Bytes() }
@@ -64,12 +65,12 @@ func (c *cluster) heartbeat(id int32) {
 
 // replicate copies bytes to the adding replicas, and lets leaders add complete replicas to their ISRs.
 func (c *cluster) replicate() {
-	spent, copied := make([]int64, len(c.nodes)), map[controller.ReplicaID]int64{}
+	spent, copied := make([]int64, len(c.nodes)), map[planner.ReplicaID]int64{}
 	var requests []*controllerv1.AlterPartitionsRequest
 	c.eachPartition(func(id fsm.PartitionID, t int, p fsm.Partition) {
 		isr, size := p.ISR, c.topics[t][id.Partition].size
 		for _, b := range p.Replicas {
-			key, adding := controller.ReplicaID{Partition: id, Broker: b}, slices.Contains(p.Adding, b)
+			key, adding := planner.ReplicaID{Partition: id, Broker: b}, slices.Contains(p.Adding, b)
 			if adding {
 				copied[key] = c.copied[key]
 			}
@@ -116,7 +117,7 @@ func (c *cluster) reportUsage() {
 				if !slices.Contains(p, b) {
 					continue
 				}
-				size, adding := c.copied[controller.ReplicaID{Partition: fsm.PartitionID{Topic: id, Partition: int32(i)}, Broker: b}]
+				size, adding := c.copied[planner.ReplicaID{Partition: fsm.PartitionID{Topic: id, Partition: int32(i)}, Broker: b}]
 				if !adding && !slices.Contains(c.adding[t][i], b) {
 					size = c.topics[t][i].size
 				}

@@ -13,6 +13,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 const (
@@ -42,7 +43,7 @@ type cluster struct {
 	nodes               []node
 	ids                 []fsm.UUID // of the topics
 	// copied has the bytes of each adding replica, and rate the bytes that a broker copies in a tick.
-	copied map[controller.ReplicaID]int64
+	copied map[planner.ReplicaID]int64
 	rate   int64
 }
 
@@ -55,7 +56,7 @@ type node struct {
 func newCluster(s *start, seed uint64) (*cluster, error) {
 	c := &cluster{
 		start: s, checker: newChecker(s), dice: rand.New(rand.NewPCG(seed, 0xc1)), now: time.Unix(2e9, 0), defaults: controller.KafkaDefaults(),
-		outcomes: map[*active.Op]active.Outcome{}, nodes: make([]node, len(s.brokers)), copied: map[controller.ReplicaID]int64{},
+		outcomes: map[*active.Op]active.Outcome{}, nodes: make([]node, len(s.brokers)), copied: map[planner.ReplicaID]int64{},
 	}
 	c.began, c.rate = c.now, slices.Max(s.bytes(s.topics))/30+1
 	c.defaults.Topics = topicconfig.Static{

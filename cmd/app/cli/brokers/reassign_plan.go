@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
-	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // plannedMove is one partition of a reassignment plan. `reassign plan` prints a JSON list of these for `reassign
@@ -25,13 +25,13 @@ type plannedMove struct {
 	// Copied lists the brokers that get a new replica. It is empty if only the replica order changes.
 	Copied []int32 `json:"copied"`
 	// Bytes is how much they copy. Code and Reason say why.
-	Bytes  int64               `json:"bytes"`
-	Code   controller.MoveCode `json:"code"`
-	Reason string              `json:"reason"`
+	Bytes  int64            `json:"bytes"`
+	Code   planner.MoveCode `json:"code"`
+	Reason string           `json:"reason"`
 }
 
 func reassignPlan(s *session.Session) *cobra.Command {
-	var o controller.PlanOptions
+	var o planner.PlanOptions
 	cmd := &cobra.Command{
 		Use: "plan", Short: "Plan moves that balance replicas, bytes and leaders across brokers and racks", Args: session.NoArgs,
 		Long: `Plan moves that balance the live brokers, and copy few bytes. The rules are, in this order: the
@@ -53,7 +53,7 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 			if err != nil {
 				return err
 			}
-			proposal, err := controller.Plan(img, usage, o)
+			proposal, err := planner.Plan(img, usage, o)
 			if err != nil {
 				return exit.Failed("`skiff topic list` shows the existing topics", "%v", err)
 			}
@@ -70,24 +70,24 @@ This command changes nothing. Save the plan with -o json, and pass it to "skiff 
 }
 
 // plannedUsage returns the sizes and the free space. The controller keeps none for an earlier moment.
-func plannedUsage(s *session.Session, cmd *cobra.Command, img *fsm.Image) (controller.Usage, error) {
+func plannedUsage(s *session.Session, cmd *cobra.Command, img *fsm.Image) (planner.Usage, error) {
 	if s.AsOf != "" {
-		return controller.Usage{}, nil
+		return planner.Usage{}, nil
 	}
-	return session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[controller.Usage], error) {
+	return session.ReadCluster(s, func(c *inspect.Cluster) (inspect.Result[planner.Usage], error) {
 		reports, err := c.Usage(cmd.Context())
-		return inspect.Result[controller.Usage]{Value: reports.Usage(img)}, err
+		return inspect.Result[planner.Usage]{Value: reports.Usage(img)}, err
 	})
 }
 
 // checkProblems fails if a replica that must move has no destination, and prints the other problems as warnings.
-func checkProblems(w io.Writer, problems []controller.Problem) error {
+func checkProblems(w io.Writer, problems []planner.Problem) error {
 	for _, p := range problems {
 		text := p.Text
 		if p.Partitions > 1 {
 			text += fmt.Sprintf(" (%d partitions in all)", p.Partitions)
 		}
-		if p.Code == controller.ProblemTooFewBrokers || p.Code == controller.ProblemNoRoom {
+		if p.Code == planner.ProblemTooFewBrokers || p.Code == planner.ProblemNoRoom {
 			return exit.Failed("`skiff broker list` shows which brokers are active", "plan: %s", text)
 		}
 		session.PrintWarnings(w, []string{text})
@@ -95,7 +95,7 @@ func checkProblems(w io.Writer, problems []controller.Problem) error {
 	return nil
 }
 
-func printProposal(s *session.Session, cmd *cobra.Command, proposal *controller.Proposal) error {
+func printProposal(s *session.Session, cmd *cobra.Command, proposal *planner.Proposal) error {
 	plan, copied := []plannedMove{}, 0
 	moves := output.Rows{Head: []string{"topic", "partition", "from", "to", "copied", "bytes", "reason"}, Spill: []string{"reason"}}
 	for _, m := range proposal.Moves {
@@ -130,7 +130,7 @@ func printProposal(s *session.Session, cmd *cobra.Command, proposal *controller.
 
 // checkPlanned rejects unknown brokers, which the planner would silently ignore. An unregistered broker is accepted if
 // it still appears in replica lists.
-func checkPlanned(img *fsm.Image, o controller.PlanOptions) error {
+func checkPlanned(img *fsm.Image, o planner.PlanOptions) error {
 	for _, id := range o.Exclude {
 		if _, ok := img.Broker(id); !ok && img.NumReplicasOf(id) == 0 {
 			return exit.Failed("`skiff broker list` shows the registered brokers", "no broker %d is registered, and no partition has a replica there", id)

@@ -1,4 +1,4 @@
-package controller
+package planner
 
 import (
 	"cmp"
@@ -76,7 +76,7 @@ func (p *planner) force(s replicaStep) bool {
 	case !slices.ContainsFunc(p.open, func(b *plannedBroker) bool { return !s.part.isOn(b) }):
 		p.note(ProblemTooFewBrokers, s, "needs another broker, but only %s can receive replicas; start more brokers", counted(len(p.open), "broker"))
 	case s.to == nil:
-		p.note(ProblemNoRoom, s, "has %s, and no other broker has room for that; add brokers or disk space", bytesText(s.part.size))
+		p.note(ProblemNoRoom, s, "has %s, and no other broker has room for that; add brokers or disk space", BytesText(s.part.size))
 	case s.from != nil && p.absentInBetterRack(s):
 		p.note(ProblemRacks, s, "must wait for a broker that is down, because all other brokers would put two replicas in one rack")
 	default:

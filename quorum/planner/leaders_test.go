@@ -1,9 +1,11 @@
-package controller
+package planner_test
 
 import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // leadersOf counts the preferred leaders of some topics on each broker.
@@ -22,14 +24,14 @@ func TestLeadersOfEachTopicAreEvenAfterTheBrokersChange(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		before  int
-		options PlanOptions
+		options planner.PlanOptions
 		want    []int
 	}{
-		"added":        {3, PlanOptions{}, []int{3, 3, 3, 3}},
-		"removed":      {4, PlanOptions{Exclude: []int32{1}}, []int{0, 4, 4, 4}},
-		"only removed": {4, PlanOptions{Exclude: []int32{1}, ForcedOnly: true}, []int{0, 4, 4, 4}},
-		"dead":         {4, PlanOptions{Dead: []int32{1}}, []int{0, 4, 4, 4}},
-		"replaced":     {3, PlanOptions{Dead: []int32{1}}, []int{0, 4, 4, 4}},
+		"added":        {3, planner.PlanOptions{}, []int{3, 3, 3, 3}},
+		"removed":      {4, planner.PlanOptions{Exclude: []int32{1}}, []int{0, 4, 4, 4}},
+		"only removed": {4, planner.PlanOptions{Exclude: []int32{1}, ForcedOnly: true}, []int{0, 4, 4, 4}},
+		"dead":         {4, planner.PlanOptions{Dead: []int32{1}}, []int{0, 4, 4, 4}},
+		"replaced":     {3, planner.PlanOptions{Dead: []int32{1}}, []int{0, 4, 4, 4}},
 	} {
 		f, topics := newPlanFixture(t, "...."), []string{"a", "b", "c", "d"}
 		f.topic("offsets", 50, striped(0, c.before, 3))
@@ -37,7 +39,7 @@ func TestLeadersOfEachTopicAreEvenAfterTheBrokersChange(t *testing.T) {
 			f.topic(topic, 12, striped(planGiB, c.before, 3))
 		}
 		for _, m := range f.balance(c.options).Moves {
-			if c.options.ForcedOnly && m.Code != MoveBrokerRemoved {
+			if c.options.ForcedOnly && m.Code != planner.MoveBrokerRemoved {
 				t.Errorf("%s: the removal does not need %+v", name, m)
 			}
 		}
@@ -58,7 +60,7 @@ func TestRemaindersOfTopicsEvenOutTheSumOfLeaders(t *testing.T) {
 			topics = append(topics, fmt.Sprint("t", i))
 			f.topic(topics[i], partitions, striped(0, 3, 3))
 		}
-		if moves := f.balance(PlanOptions{}).Moves; len(moves) != 2 {
+		if moves := f.balance(planner.PlanOptions{}).Moves; len(moves) != 2 {
 			t.Errorf("%d partitions: want 2 moves, got %+v", partitions, moves)
 		}
 		for _, some := range [][]string{topics, topics[:1], topics[1:2], topics[2:]} {

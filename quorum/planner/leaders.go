@@ -1,4 +1,4 @@
-package controller
+package planner
 
 import "slices"
 
@@ -146,8 +146,8 @@ func (p *planner) levelLeaders() {
 	}
 }
 
-// levelPreferences reorders plain replica lists in place, until the brokers are the first equally often.
-func levelPreferences(brokers []int32, lists [][]int32) {
+// LevelPreferences reorders plain replica lists in place, until the brokers are the first equally often.
+func LevelPreferences(brokers []int32, lists [][]int32) {
 	p := &planner{byID: map[int32]*plannedBroker{}}
 	for _, id := range brokers {
 		p.broker(id)

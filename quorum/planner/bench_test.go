@@ -1,16 +1,18 @@
-package controller
+package planner_test
 
 import (
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 // BenchmarkPlan plans for 100 brokers in three racks, and 100,000 partitions of three replicas. The goal is 1 s.
@@ -36,18 +38,16 @@ func BenchmarkPlan(b *testing.B) {
 				f.fill(100_000/partitions, partitions)
 				for id := int32(start.filled + 1); id <= 100; id++ {
 					f.racks[id], f.capacity[id] = start.racks[id-1:id], f.capacity[1]
-					f.apply(RegisterBroker(f.img, f.env, f.registration(id)).Batches)
-					joined, _ := f.img.Broker(id)
-					f.apply(Heartbeat(f.img, f.env, &controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: joined.Epoch, MetadataOffset: f.img.AppliedOffset()}).Batches)
+					f.up(id)
 				}
 				usage, begin := f.usage(), processTime(b)
-				var p *Proposal
+				var p *planner.Proposal
 				for b.Loop() {
-					p = f.planWith(usage, PlanOptions{Exclude: start.exclude})
+					p = f.planWith(usage, planner.PlanOptions{Exclude: start.exclude})
 				}
-				reportCPU(b, begin)
+				b.ReportMetric(float64((processTime(b)-begin).Milliseconds())/float64(b.N), "cpu-ms/op")
 				resumed := time.Now()
-				f.planWith(usage, PlanOptions{Exclude: start.exclude, Previous: p})
+				f.planWith(usage, planner.PlanOptions{Exclude: start.exclude, Previous: p})
 				b.ReportMetric(float64(time.Since(resumed).Milliseconds()), "resumed-ms")
 				var net int64
 				for _, broker := range p.Brokers {
@@ -61,15 +61,6 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// apply folds batches without the checks of world.fold, which take seconds for an image of this size.
-func (f *planFixture) apply(batches []*metadatav1.Batch) {
-	img, _, err := fsm.FoldBatches(f.img, batches, 0)
-	if err != nil {
-		f.tb.Fatal(err)
-	}
-	f.img = img
-}
-
 // fill creates topics where the placer puts them. Sizes differ much between topics, and somewhat within them.
 func (f *planFixture) fill(topics, partitions int) {
 	for made := 0; made < topics; {
@@ -78,7 +69,7 @@ func (f *planFixture) fill(topics, partitions int) {
 			req.Topics = append(req.Topics, &controllerv1.CreatableTopic{Name: fmt.Sprint("topic-", made), NumPartitions: int32(partitions), ReplicationFactor: 3})
 			made++
 		}
-		f.apply(CreateTopics(f.img, f.env, req).Batches)
+		f.apply(controller.CreateTopics(f.img, f.env, req).Batches)
 	}
 	dice := rand.New(rand.NewPCG(1, 2))
 	for topic := range f.img.Topics() {
@@ -90,4 +81,12 @@ func (f *planFixture) fill(topics, partitions int) {
 	if len(f.sizes) != topics*partitions {
 		f.tb.Fatalf("created %d partitions, expected %d", len(f.sizes), topics*partitions)
 	}
+}
+
+func processTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

@@ -1,4 +1,4 @@
-package controller
+package planner
 
 import (
 	"cmp"
@@ -79,7 +79,7 @@ func (p *planner) summarize(out *Proposal) {
 			d := b.disks[i]
 			out.Problems = append(out.Problems, Problem{Code: ProblemDiskFull, Broker: b.id, Text: fmt.Sprintf(
 				"a disk of broker %d stays %d %% full, and other files take %s of its %s; add brokers or disk space",
-				b.id, d.percent(d.final), bytesText(max(d.used-d.replicas, 0)), bytesText(d.capacity))})
+				b.id, d.percent(d.final), BytesText(max(d.used-d.replicas, 0)), BytesText(d.capacity))})
 		}
 	}
 	slices.SortFunc(out.Brokers, func(a, b BrokerPlan) int { return cmp.Compare(a.ID, b.ID) })
@@ -150,9 +150,9 @@ func (p *planner) explainEven(s replicaStep, counts []int) (MoveCode, string) {
 	case p.byCount && from.before.Replicas > to.before.Replicas:
 		return MoveBytes, fmt.Sprintf("broker %d has %s and broker %d has %d", from.id, counted(from.before.Replicas, "replica"), to.id, to.before.Replicas)
 	case !p.byCount && from.before.Bytes > to.before.Bytes:
-		return MoveBytes, fmt.Sprintf("broker %d holds %s and broker %d holds %s", from.id, bytesText(from.before.Bytes), to.id, bytesText(to.before.Bytes))
+		return MoveBytes, fmt.Sprintf("broker %d holds %s and broker %d holds %s", from.id, BytesText(from.before.Bytes), to.id, BytesText(to.before.Bytes))
 	}
-	return MoveBytes, fmt.Sprintf("broker %d gives up %s in exchange for other replicas, so that %s and the bytes end up even", from.id, bytesText(s.part.size), topic)
+	return MoveBytes, fmt.Sprintf("broker %d gives up %s in exchange for other replicas, so that %s and the bytes end up even", from.id, BytesText(s.part.size), topic)
 }
 
 // urgency ranks the brokers that a partition leaves.
@@ -195,8 +195,16 @@ func idsOfPlanned(brokers []*plannedBroker) []int32 {
 	return ids
 }
 
-// bytesText returns for example "1.5 GiB".
-func bytesText(n int64) string {
+// counted returns for example "1 replica" or "3 replicas".
+func counted(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}
+
+// BytesText returns for example "1.5 GiB".
+func BytesText(n int64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)
 	}

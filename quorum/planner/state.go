@@ -1,4 +1,4 @@
-package controller
+package planner
 
 import (
 	"cmp"
@@ -334,4 +334,12 @@ func (p *planner) take(steps ...replicaStep) {
 		p.charge(s.part, s.to, s.part.size)
 		p.moving, p.steps = true, p.steps+1
 	}
+}
+
+// index returns 1 for true and 0 for false.
+func index(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
 }

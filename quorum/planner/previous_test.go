@@ -1,4 +1,4 @@
-package controller
+package planner_test
 
 import (
 	"math/rand/v2"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 func TestNextPlanContinuesThePreviousOne(t *testing.T) {
@@ -13,8 +14,8 @@ func TestNextPlanContinuesThePreviousOne(t *testing.T) {
 	dice := rand.New(rand.NewPCG(7, 8))
 	for run := range 20 {
 		f := randomPlanFixture(t, dice)
-		first := f.plan(PlanOptions{})
-		o, begun := PlanOptions{Previous: first, Settled: map[fsm.PartitionID]bool{}}, &Proposal{Moves: first.Moves[:len(first.Moves)/3]}
+		first := f.plan(planner.PlanOptions{})
+		o, begun := planner.PlanOptions{Previous: first, Settled: map[fsm.PartitionID]bool{}}, &planner.Proposal{Moves: first.Moves[:len(first.Moves)/3]}
 		for _, m := range begun.Moves {
 			f.begin(m)
 			o.Settled[m.ID] = true
@@ -27,15 +28,15 @@ func TestNextPlanContinuesThePreviousOne(t *testing.T) {
 
 func TestPreviousPlanCannotBreakARule(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*planFixture, *PlanOptions){
-		"fenced":      func(f *planFixture, _ *PlanOptions) { f.setState(3, stateFenced, false) },
-		"full":        func(f *planFixture, _ *PlanOptions) { f.capacity[3] = planGiB },
-		"manual":      func(_ *planFixture, o *PlanOptions) { o.ManualTopics = []string{"foo"} },
-		"only forced": func(_ *planFixture, o *PlanOptions) { o.ForcedOnly = true },
+	for name, change := range map[string]func(*planFixture, *planner.PlanOptions){
+		"fenced":      func(f *planFixture, _ *planner.PlanOptions) { f.fence(3) },
+		"full":        func(f *planFixture, _ *planner.PlanOptions) { f.capacity[3] = planGiB },
+		"manual":      func(_ *planFixture, o *planner.PlanOptions) { o.ManualTopics = []string{"foo"} },
+		"only forced": func(_ *planFixture, o *planner.PlanOptions) { o.ForcedOnly = true },
 	} {
 		f := newPlanFixture(t, "...")
 		f.topic("foo", 6, striped(planGiB, 2, 1))
-		o := PlanOptions{Previous: f.plan(PlanOptions{})}
+		o := planner.PlanOptions{Previous: f.plan(planner.PlanOptions{})}
 		if change(f, &o); len(o.Previous.Moves) != 2 || f.plan(o).Brokers[2].After.Replicas > 0 {
 			t.Errorf("%s: %+v after %+v", name, f.plan(o).Moves, o.Previous.Moves)
 		}
@@ -47,7 +48,7 @@ func TestTopicTakesADetourAroundASettledReplica(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "abcbde")
 	f.topic("foo", 3, func(i int) (int64, []int32) { return planGiB, [][]int32{{1, 5}, {1, 2}, {3, 6}}[i] })
-	o := PlanOptions{Settled: map[fsm.PartitionID]bool{f.key("foo", 0): true}}
+	o := planner.PlanOptions{Settled: map[fsm.PartitionID]bool{f.key("foo", 0): true}}
 	f.finish(f.plan(o).Moves...)
 	if got := f.replicasOf("foo"); slices.Min(got) != 1 {
 		t.Fatal(got)
@@ -61,11 +62,11 @@ func TestBrokersThatCannotBeEvenMakeNoSmallMoves(t *testing.T) {
 	f.singles(1, 1, 1000*planGiB)
 	f.singles(2, 20, 40*planGiB)
 	f.singles(1, 1, 10*planGiB)
-	if p := f.plan(PlanOptions{}); p.Bytes() > 0 {
+	if p := f.plan(planner.PlanOptions{}); p.Bytes() > 0 {
 		t.Fatalf("%+v", p.Moves)
 	}
 	f.singles(1, 1, 10*planGiB)
-	if p := f.plan(PlanOptions{}); p.Bytes() != 20*planGiB {
+	if p := f.plan(planner.PlanOptions{}); p.Bytes() != 20*planGiB {
 		t.Fatalf("%+v", p.Moves)
 	}
 }
@@ -74,7 +75,7 @@ func TestPartitionAvoidsABrokerThatItHasLeft(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "..")
 	f.singles(1, 6, 10*planGiB)
-	o := PlanOptions{Vacated: map[fsm.PartitionID][]int32{}}
+	o := planner.PlanOptions{Vacated: map[fsm.PartitionID][]int32{}}
 	for id := range f.sizes {
 		o.Vacated[id] = []int32{2}
 	}
@@ -82,7 +83,7 @@ func TestPartitionAvoidsABrokerThatItHasLeft(t *testing.T) {
 		t.Fatalf("an empty broker must be filled: %+v", moves)
 	}
 	f.singles(2, 1, 40*planGiB)
-	if f.wantNoMoves(f.plan(o)); len(f.plan(PlanOptions{}).Moves) != 1 {
+	if f.wantNoMoves(f.plan(o)); len(f.plan(planner.PlanOptions{}).Moves) != 1 {
 		t.Fatal("the bytes need no move, so the test proves nothing")
 	}
 	if o.Dead = []int32{1}; len(f.plan(o).Moves) != 6 {
@@ -97,7 +98,7 @@ func TestReplicaReturnsForItsTopicOnlyIfNoOtherCanGo(t *testing.T) {
 	f.topic("foo", 1200, striped(0, 1, 1))
 	f.topic("large", 2, striped(100*planGiB, 2, 1))
 	for vacated, want := range map[int]int{600: 0, 1200: 600} {
-		o, returns := PlanOptions{Vacated: map[fsm.PartitionID][]int32{}}, 0
+		o, returns := planner.PlanOptions{Vacated: map[fsm.PartitionID][]int32{}}, 0
 		for i := range vacated {
 			o.Vacated[f.key("foo", i)] = []int32{2}
 		}

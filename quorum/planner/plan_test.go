@@ -1,4 +1,4 @@
-package controller
+package planner_test
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/planner"
 )
 
 const planGiB = int64(1) << 30
@@ -20,7 +21,6 @@ const planGiB = int64(1) << 30
 // planFixture is a cluster with sizes and disks. The ids of its brokers start at 1.
 type planFixture struct {
 	*world
-	tb    testing.TB
 	sizes map[fsm.PartitionID]int64
 	// capacity and other, the size of other files, are by broker. The default capacity is 100 TiB.
 	capacity, other map[int32]int64
@@ -28,7 +28,7 @@ type planFixture struct {
 
 // newPlanFixture starts one broker for each letter of racks. A dot is a broker without a rack.
 func newPlanFixture(tb testing.TB, racks string) *planFixture {
-	f := &planFixture{world: newWorld(tb), tb: tb, sizes: map[fsm.PartitionID]int64{}, capacity: map[int32]int64{}, other: map[int32]int64{}}
+	f := &planFixture{world: newWorld(tb), sizes: map[fsm.PartitionID]int64{}, capacity: map[int32]int64{}, other: map[int32]int64{}}
 	for i, rack := range racks {
 		if rack != '.' {
 			f.racks[int32(i+1)] = string(rack)
@@ -68,8 +68,8 @@ func (f *planFixture) key(name string, i int) fsm.PartitionID {
 }
 
 // usage returns what the brokers would report. Running copies have not begun.
-func (f *planFixture) usage() Usage {
-	u := Usage{Sizes: f.sizes, Directories: map[int32][]DirectoryUsage{}}
+func (f *planFixture) usage() planner.Usage {
+	u := planner.Usage{Sizes: f.sizes, Directories: map[int32][]planner.DirectoryUsage{}}
 	for id, capacity := range f.capacity {
 		free := capacity - f.other[id]
 		for key := range f.img.PartitionsOf(id) {
@@ -77,32 +77,30 @@ func (f *planFixture) usage() Usage {
 				free -= f.sizes[key]
 			}
 		}
-		u.Directories[id] = []DirectoryUsage{{Capacity: capacity, Free: free}}
+		u.Directories[id] = []planner.DirectoryUsage{{Capacity: capacity, Free: free}}
 	}
 	return u
 }
 
-func (f *planFixture) planWith(u Usage, o PlanOptions) *Proposal {
+func (f *planFixture) planWith(u planner.Usage, o planner.PlanOptions) *planner.Proposal {
 	f.tb.Helper()
-	p, err := Plan(f.img, u, o)
+	p, err := planner.Plan(f.img, u, o)
 	if err != nil {
 		f.tb.Fatal(err)
 	}
 	return p
 }
 
-func (f *planFixture) plan(o PlanOptions) *Proposal { return f.planWith(f.usage(), o) }
+func (f *planFixture) plan(o planner.PlanOptions) *planner.Proposal { return f.planWith(f.usage(), o) }
 
 // set writes a change of one partition.
 func (f *planFixture) set(id fsm.PartitionID, c *metadatav1.PartitionChange) {
 	c.TopicId, c.PartitionId = id.Topic.Bytes(), id.Partition
-	batch := f.env.emptyBatch(f.img, reason("x", "x"))
-	batch.Records = []*metadatav1.Record{changeRecord(c)}
-	f.fold(batch)
+	f.write(&metadatav1.Record{Kind: &metadatav1.Record_PartitionChange{PartitionChange: c}})
 }
 
 // finish completes moves at once.
-func (f *planFixture) finish(moves ...Move) {
+func (f *planFixture) finish(moves ...planner.Move) {
 	for _, m := range moves {
 		to := &metadatav1.BrokerIDs{Ids: m.To}
 		f.set(m.ID, &metadatav1.PartitionChange{Replicas: to, Isr: to, Leader: &m.To[0]})
@@ -110,8 +108,8 @@ func (f *planFixture) finish(moves ...Move) {
 }
 
 // begin starts a move.
-func (f *planFixture) begin(m Move) {
-	removing := without(m.From, m.To...)
+func (f *planFixture) begin(m planner.Move) {
+	removing := slices.DeleteFunc(slices.Clone(m.From), func(id int32) bool { return slices.Contains(m.To, id) })
 	f.set(m.ID, &metadatav1.PartitionChange{
 		Replicas:       &metadatav1.BrokerIDs{Ids: slices.Concat(m.To, removing)},
 		AddingReplicas: &metadatav1.BrokerIDs{Ids: m.Added()}, RemovingReplicas: &metadatav1.BrokerIDs{Ids: removing},
@@ -119,7 +117,7 @@ func (f *planFixture) begin(m Move) {
 }
 
 // balance finishes a plan, and checks that the next one is empty.
-func (f *planFixture) balance(o PlanOptions) *Proposal {
+func (f *planFixture) balance(o planner.PlanOptions) *planner.Proposal {
 	f.tb.Helper()
 	p := f.plan(o)
 	f.finish(p.Moves...)
@@ -127,7 +125,7 @@ func (f *planFixture) balance(o PlanOptions) *Proposal {
 	return p
 }
 
-func (f *planFixture) wantNoMoves(p *Proposal) {
+func (f *planFixture) wantNoMoves(p *planner.Proposal) {
 	f.tb.Helper()
 	if len(p.Moves) > 0 {
 		f.tb.Fatalf("expected no moves, got %d; the first is %+v", len(p.Moves), p.Moves[0])
@@ -149,7 +147,7 @@ func (f *planFixture) replicasOf(name string) []int {
 func level(list []int) bool { return slices.Max(list)-slices.Min(list) <= 1 }
 
 // bytesGap returns how much the emptiest broker differs from the fullest after a plan.
-func bytesGap(brokers []BrokerPlan) float64 {
+func bytesGap(brokers []planner.BrokerPlan) float64 {
 	low, high := int64(math.MaxInt64), int64(0)
 	for _, b := range brokers {
 		low, high = min(low, b.After.Bytes), max(high, b.After.Bytes)
@@ -157,7 +155,7 @@ func bytesGap(brokers []BrokerPlan) float64 {
 	return 1 - float64(low)/float64(high)
 }
 
-func problemsOf(p *Proposal) string {
+func problemsOf(p *planner.Proposal) string {
 	var texts []string
 	for _, problem := range p.Problems {
 		texts = append(texts, fmt.Sprintf("%s broker=%d partitions=%d", problem.Code, problem.Broker, problem.Partitions))
@@ -178,7 +176,7 @@ func TestFourthBrokerGetsItsShareOfEveryTopicAndOfTheBytes(t *testing.T) {
 		for _, topic := range topics {
 			f.topic(topic.name, topic.partitions, striped(topic.size, 3, factor))
 		}
-		p := f.balance(PlanOptions{})
+		p := f.balance(planner.PlanOptions{})
 		for _, topic := range topics {
 			if counts := f.replicasOf(topic.name); !level(counts) {
 				t.Errorf("factor %d: %s has %v replicas", factor, topic.name, counts)
@@ -200,17 +198,17 @@ func TestEachMoveHasItsReason(t *testing.T) {
 	for _, c := range []struct {
 		racks    string
 		lists    [][]int32
-		options  PlanOptions
+		options  planner.PlanOptions
 		capacity int64
 		want     string
 	}{
-		{"...", [][]int32{{1, 2}}, PlanOptions{Dead: []int32{2}}, 0, "[1 3] broker_dead: broker 2 is dead and has 1 replica"},
-		{"...", [][]int32{{1, 2}}, PlanOptions{Exclude: []int32{1}}, 0, "[3 2] broker_removed: broker 1 is being removed and has 1 replica"},
-		{"aab", [][]int32{{1}}, PlanOptions{Replicas: 2}, 0, "[1 3] replication_factor: the partition has 1 replica and needs 2"},
-		{"aab", [][]int32{{1, 2}}, PlanOptions{}, 0, `[1 3] rack_spread: 2 of the 2 replicas are in rack "a"`},
-		{"..", [][]int32{{1}}, PlanOptions{}, 10, "[2] disk_full: a disk of broker 1 is 90 % full; the limit is 80 %"},
-		{"..", [][]int32{{1}, {1}}, PlanOptions{}, 0, "[2] topic_spread: broker 1 has 2 replicas of foo and broker 2 has 0"},
-		{"..", [][]int32{{1, 2}, {1, 2}}, PlanOptions{}, 0, "[2 1] leaders_even: preferred leaders are being evened out: broker 1 has 2 of foo and broker 2 has 0"},
+		{"...", [][]int32{{1, 2}}, planner.PlanOptions{Dead: []int32{2}}, 0, "[1 3] broker_dead: broker 2 is dead and has 1 replica"},
+		{"...", [][]int32{{1, 2}}, planner.PlanOptions{Exclude: []int32{1}}, 0, "[3 2] broker_removed: broker 1 is being removed and has 1 replica"},
+		{"aab", [][]int32{{1}}, planner.PlanOptions{Replicas: 2}, 0, "[1 3] replication_factor: the partition has 1 replica and needs 2"},
+		{"aab", [][]int32{{1, 2}}, planner.PlanOptions{}, 0, `[1 3] rack_spread: 2 of the 2 replicas are in rack "a"`},
+		{"..", [][]int32{{1}}, planner.PlanOptions{}, 10, "[2] disk_full: a disk of broker 1 is 90 % full; the limit is 80 %"},
+		{"..", [][]int32{{1}, {1}}, planner.PlanOptions{}, 0, "[2] topic_spread: broker 1 has 2 replicas of foo and broker 2 has 0"},
+		{"..", [][]int32{{1, 2}, {1, 2}}, planner.PlanOptions{}, 0, "[2 1] leaders_even: preferred leaders are being evened out: broker 1 has 2 of foo and broker 2 has 0"},
 	} {
 		f := newPlanFixture(t, c.racks)
 		f.topic("foo", len(c.lists), func(i int) (int64, []int32) { return 9 * planGiB, c.lists[i] })
@@ -229,20 +227,20 @@ func TestPlanSaysWhatItCannotFix(t *testing.T) {
 	for _, c := range []struct {
 		racks   string
 		prepare func(*planFixture)
-		options PlanOptions
+		options planner.PlanOptions
 		moves   int
 		want    string
 	}{
-		{"..", nil, PlanOptions{Exclude: []int32{2}}, 0, "too_few_brokers broker=2 partitions=2"},
-		{"..", nil, PlanOptions{Replicas: 3}, 0, "too_few_brokers broker=-1 partitions=2"},
-		{"...", func(f *planFixture) { f.capacity[3] = 23 * planGiB }, PlanOptions{Exclude: []int32{2}}, 1, "no_room broker=2 partitions=1"},
-		{"...", func(f *planFixture) { f.capacity[3] = 23 * planGiB }, PlanOptions{Dead: []int32{2}}, 2, "disk_full broker=3 partitions=0"},
-		{"aba", nil, PlanOptions{Exclude: []int32{2}}, 2, "too_few_racks broker=2 partitions=2"},
-		{"abab", func(f *planFixture) { f.setState(4, stateFenced, false) }, PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
-		{"abab", func(f *planFixture) { f.setState(4, stateFenced, false) }, PlanOptions{Dead: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
+		{"..", nil, planner.PlanOptions{Exclude: []int32{2}}, 0, "too_few_brokers broker=2 partitions=2"},
+		{"..", nil, planner.PlanOptions{Replicas: 3}, 0, "too_few_brokers broker=-1 partitions=2"},
+		{"...", func(f *planFixture) { f.capacity[3] = 23 * planGiB }, planner.PlanOptions{Exclude: []int32{2}}, 1, "no_room broker=2 partitions=1"},
+		{"...", func(f *planFixture) { f.capacity[3] = 23 * planGiB }, planner.PlanOptions{Dead: []int32{2}}, 2, "disk_full broker=3 partitions=0"},
+		{"aba", nil, planner.PlanOptions{Exclude: []int32{2}}, 2, "too_few_racks broker=2 partitions=2"},
+		{"abab", func(f *planFixture) { f.fence(4) }, planner.PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
+		{"abab", func(f *planFixture) { f.fence(4) }, planner.PlanOptions{Dead: []int32{2}, ForcedOnly: true}, 0, "too_few_racks broker=2 partitions=2"},
 		{"...", func(f *planFixture) {
 			f.set(f.key("foo", 0), &metadatav1.PartitionChange{Leader: new(fsm.NoLeader)})
-		}, PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 1, "offline broker=2 partitions=1"},
+		}, planner.PlanOptions{Exclude: []int32{2}, ForcedOnly: true}, 1, "offline broker=2 partitions=1"},
 	} {
 		f := newPlanFixture(t, c.racks)
 		f.topic("foo", 2, striped(10*planGiB, 2, 2))
@@ -253,7 +251,7 @@ func TestPlanSaysWhatItCannotFix(t *testing.T) {
 			t.Errorf("expected %d moves and %s, got %+v and %+v", c.moves, c.want, p.Moves, p.Problems)
 		}
 	}
-	if _, err := Plan(newWorld(t).img, Usage{}, PlanOptions{Topics: []string{"nope"}}); err == nil {
+	if _, err := planner.Plan(newWorld(t).img, planner.Usage{}, planner.PlanOptions{Topics: []string{"nope"}}); err == nil {
 		t.Error("a topic that does not exist is accepted")
 	}
 }
@@ -270,16 +268,16 @@ func TestBytesStartMovesAtTenPercentAndEndThemAtSeven(t *testing.T) {
 	f := newPlanFixture(t, "..")
 	f.singles(1, 50, planGiB)
 	f.singles(2, 46, planGiB)
-	f.wantNoMoves(f.plan(PlanOptions{}))
+	f.wantNoMoves(f.plan(planner.PlanOptions{}))
 	f.singles(1, 6, planGiB)
-	p := f.plan(PlanOptions{})
+	p := f.plan(planner.PlanOptions{})
 	if len(p.Moves) != 4 || p.Moves[0].Reason != "broker 1 holds 56.0 GiB and broker 2 holds 46.0 GiB" {
 		t.Fatalf("%+v", p.Moves)
 	}
 	for _, m := range p.Moves[:3] {
 		f.begin(m)
 	}
-	if rest := f.plan(PlanOptions{}).Moves; len(rest) != 1 { // 53 and 49 are within 10 %
+	if rest := f.plan(planner.PlanOptions{}).Moves; len(rest) != 1 { // 53 and 49 are within 10 %
 		t.Fatalf("the plan does not continue while moves run: %+v", rest)
 	}
 }
@@ -289,11 +287,11 @@ func TestTinyAndUnknownSizesAreCounted(t *testing.T) {
 	f := newPlanFixture(t, "..")
 	f.singles(1, 4, 90_000)
 	f.singles(2, 4, 10)
-	f.wantNoMoves(f.plan(PlanOptions{}))
+	f.wantNoMoves(f.plan(planner.PlanOptions{}))
 	f.singles(2, 4, planGiB)
 	u := f.usage()
 	delete(u.Directories, 1)
-	p := f.planWith(u, PlanOptions{})
+	p := f.planWith(u, planner.PlanOptions{})
 	if !p.CountsOnly || len(p.Moves) != 2 || p.Moves[0].Reason != "broker 2 has 8 replicas and broker 1 has 4" {
 		t.Fatalf("%+v", p)
 	}
@@ -305,7 +303,7 @@ func TestPartitionOfUnknownSizeIsAverage(t *testing.T) {
 	f.topic("foo", 2, striped(planGiB, 2, 1))
 	u := f.usage()
 	delete(u.Sizes, f.key("foo", 0))
-	if p := f.planWith(u, PlanOptions{Exclude: []int32{1}}); p.Bytes() != planGiB {
+	if p := f.planWith(u, planner.PlanOptions{Exclude: []int32{1}}); p.Bytes() != planGiB {
 		t.Fatalf("%+v", p)
 	}
 }
@@ -316,7 +314,7 @@ func TestHugePartitionStaysAndOthersMakeWay(t *testing.T) {
 	f.singles(1, 1, 1000*planGiB)
 	f.singles(1, 3, 1000)
 	f.singles(2, 8, planGiB)
-	p := f.balance(PlanOptions{})
+	p := f.balance(planner.PlanOptions{})
 	if p.Bytes() != 4*planGiB || p.Brokers[2].After.Bytes != 4*planGiB {
 		t.Fatalf("%+v", p)
 	}
@@ -326,7 +324,7 @@ func TestSwapEvensOutBytesAndKeepsTheSpread(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "..")
 	f.topic("foo", 4, func(i int) (int64, []int32) { return []int64{10, 1, 10, 2}[i] * planGiB, []int32{int32(i%2 + 1)} })
-	if p := f.balance(PlanOptions{}); p.Bytes() != 11*planGiB || !level(f.replicasOf("foo")) {
+	if p := f.balance(planner.PlanOptions{}); p.Bytes() != 11*planGiB || !level(f.replicasOf("foo")) {
 		t.Fatalf("%+v", p)
 	}
 }
@@ -335,7 +333,7 @@ func TestRacksOfUnequalSizeAreEvenInside(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "abccc")
 	f.topic("foo", 12, striped(planGiB, 3, 3))
-	f.balance(PlanOptions{})
+	f.balance(planner.PlanOptions{})
 	if got := f.replicasOf("foo"); !slices.Equal(got, []int{12, 12, 4, 4, 4}) {
 		t.Fatal(got)
 	}
@@ -345,7 +343,7 @@ func TestFirstBrokerWithARackDoesNotGetEverything(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "a...")
 	f.topic("foo", 8, striped(planGiB, 4, 2))
-	f.wantNoMoves(f.plan(PlanOptions{}))
+	f.wantNoMoves(f.plan(planner.PlanOptions{}))
 }
 
 func TestSomeReplicasMakeOnlyForcedMoves(t *testing.T) {
@@ -356,7 +354,7 @@ func TestSomeReplicasMakeOnlyForcedMoves(t *testing.T) {
 	for id := range f.sizes {
 		settled[id] = true
 	}
-	for _, o := range []PlanOptions{{Settled: settled}, {ManualTopics: []string{"foo"}}, {ForcedOnly: true}} {
+	for _, o := range []planner.PlanOptions{{Settled: settled}, {ManualTopics: []string{"foo"}}, {ForcedOnly: true}} {
 		f.wantNoMoves(f.plan(o))
 		o.Dead = []int32{1}
 		if p := f.plan(o); len(p.Moves) != 3 || p.Brokers[2].After.Replicas != 3 {
@@ -364,7 +362,7 @@ func TestSomeReplicasMakeOnlyForcedMoves(t *testing.T) {
 		}
 	}
 	f.topic("bar", 3, striped(planGiB, 3, 1))
-	if p := f.plan(PlanOptions{Topics: []string{"bar"}, Exclude: []int32{1}}); len(p.Moves) != 1 || p.Moves[0].Topic != "bar" {
+	if p := f.plan(planner.PlanOptions{Topics: []string{"bar"}, Exclude: []int32{1}}); len(p.Moves) != 1 || p.Moves[0].Topic != "bar" {
 		t.Errorf("%+v", p.Moves)
 	}
 }
@@ -373,10 +371,10 @@ func TestRunningMoveCountsAsFinishedUnlessItsTargetDies(t *testing.T) {
 	t.Parallel()
 	f := newPlanFixture(t, "...")
 	f.topic("foo", 2, striped(planGiB, 1, 1))
-	m := f.plan(PlanOptions{}).Moves[0]
+	m := f.plan(planner.PlanOptions{}).Moves[0]
 	f.begin(m)
-	f.wantNoMoves(f.plan(PlanOptions{}))
-	if moves := f.plan(PlanOptions{Dead: m.To}).Moves; len(moves) != 1 || moves[0].ID != m.ID || moves[0].To[0] != 5-m.To[0] {
+	f.wantNoMoves(f.plan(planner.PlanOptions{}))
+	if moves := f.plan(planner.PlanOptions{Dead: m.To}).Moves; len(moves) != 1 || moves[0].ID != m.ID || moves[0].To[0] != 5-m.To[0] {
 		t.Fatalf("%+v after %+v", moves, m)
 	}
 }
@@ -407,8 +405,8 @@ func TestRandomPlansAreDeterministicAndFollowTheRules(t *testing.T) {
 	dice := rand.New(rand.NewPCG(3, 4))
 	for run := range 100 {
 		f := randomPlanFixture(t, dice)
-		p := f.plan(PlanOptions{})
-		if !reflect.DeepEqual(p, f.plan(PlanOptions{})) {
+		p := f.plan(planner.PlanOptions{})
+		if !reflect.DeepEqual(p, f.plan(planner.PlanOptions{})) {
 			t.Fatalf("run %d: two plans differ", run)
 		}
 		f.finish(p.Moves...)
@@ -433,13 +431,13 @@ func TestRandomPlansAreDeterministicAndFollowTheRules(t *testing.T) {
 				t.Fatalf("run %d: %s has %v leaders", run, topic.Name(), leaders)
 			}
 		}
-		for _, m := range f.plan(PlanOptions{}).Moves {
+		for _, m := range f.plan(planner.PlanOptions{}).Moves {
 			t.Fatalf("run %d: the plan after the plan has %+v", run, m)
 		}
 	}
 }
 
-// After levelPreferences, no swap within a list improves the balance, and every list has its original members.
+// After LevelPreferences, no swap within a list improves the balance, and every list has its original members.
 func TestPreferencesAreLevelled(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		brokers := []int32{1, 2, 3, 4, 5}
@@ -449,7 +447,7 @@ func TestPreferencesAreLevelled(t *testing.T) {
 			lists[i] = rapid.SliceOfNDistinct(rapid.SampledFrom(brokers), 1, 4, rapid.ID[int32]).Draw(t, "replicas")
 			before[i] = slices.Sorted(slices.Values(lists[i]))
 		}
-		levelPreferences(brokers, lists)
+		planner.LevelPreferences(brokers, lists)
 		led := map[int32]int{}
 		for i, list := range lists {
 			led[list[0]]++

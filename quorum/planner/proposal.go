@@ -1,6 +1,10 @@
-package controller
+package planner
 
-import "github.com/skiffmq/skiff/fsm"
+import (
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+)
 
 // Proposal is the result of [Plan].
 type Proposal struct {
@@ -44,7 +48,9 @@ type Move struct {
 }
 
 // Added returns the brokers that must copy the partition.
-func (m Move) Added() []int32 { return without(m.To, m.From...) }
+func (m Move) Added() []int32 {
+	return slices.DeleteFunc(slices.Clone(m.To), func(id int32) bool { return slices.Contains(m.From, id) })
+}
 
 // MoveCode names the rule that a move serves.
 type MoveCode string
