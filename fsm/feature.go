@@ -199,7 +199,7 @@ func (f *fold) clearEdited(e *topicEdit) error {
 		if !p.clearableELR() {
 			continue
 		}
-		q, err := p.changed(&metadatav1.PartitionChange{EligibleLeaderReplicas: &metadatav1.BrokerIDs{}, LastKnownElr: &metadatav1.BrokerIDs{}})
+		q, err := p.Changed(&metadatav1.PartitionChange{EligibleLeaderReplicas: &metadatav1.BrokerIDs{}, LastKnownElr: &metadatav1.BrokerIDs{}})
 		if err != nil {
 			return violation(9, partitionName{e.after.name, i}.String(), "%v", err)
 		}

@@ -167,12 +167,9 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 	}
 	c, at := e.owned(int(r.GetPartitionId()/chunkPartitions)), int(r.GetPartitionId()%chunkPartitions) // copy first, so that the read hits the CPU cache
 	old := c.view(at, &f.buf)
-	p, err := old.changed(r)
+	p, err := old.Changed(r)
 	if err != nil {
 		return violation(9, object.String(), "%v", err)
-	}
-	if p.electedUncleanly(&old) { // derived like the other epochs, so no decision can forget it
-		p.UncleanEpoch = p.LeaderEpoch
 	}
 	if b := p.check(object); b != nil {
 		return b

@@ -9,12 +9,12 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// changed returns the partition after applying r, like Kafka's PartitionRegistration.merge. Records normally carry no
+// Changed returns the partition after applying r, like Kafka's PartitionRegistration.merge. Records normally carry no
 // epochs. They are derived here, so a decision cannot forget to raise them (I9). The result shares slices with p and r.
 //
 // A change is therefore not idempotent: folding it twice raises the epochs twice. The offset checks of Apply and Follow
 // ensure that each record is folded once.
-func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
+func (p *Partition) Changed(r *metadatav1.PartitionChange) (Partition, error) {
 	q := *p
 	if !q.replaceLists(r) && r.Leader == nil && r.Recovering == nil && r.AwaitingInventory == nil {
 		return Partition{}, errors.New("the change record sets no field")
@@ -38,6 +38,9 @@ func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
 	q.PartitionEpoch++
 	if err := q.elect(p, r); err != nil {
 		return Partition{}, err
+	}
+	if q.electedUncleanly(p) {
+		q.UncleanEpoch = q.LeaderEpoch
 	}
 	return q, nil
 }

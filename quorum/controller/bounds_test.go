@@ -161,7 +161,7 @@ func TestADecisionChangesNothingItself(t *testing.T) {
 		&controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "bar", NumPartitions: -1, ReplicationFactor: -1}}},
 	}
 	for _, req := range requests {
-		before, soft := proto.Clone(req), w.liveness.Clone()
+		before, brokers := proto.Clone(req), len(w.liveness.brokers)
 		switch r := req.(type) {
 		case *controllerv1.RegisterRequest:
 			RegisterBroker(w.img, w.env, r)
@@ -173,7 +173,7 @@ func TestADecisionChangesNothingItself(t *testing.T) {
 		if !proto.Equal(before, req) {
 			t.Errorf("the request changed from %v to %v", before, req)
 		}
-		if got, ok := w.liveness.ControlledShutdownOffset(1); ok || len(soft.brokers) != len(w.liveness.brokers) {
+		if got, ok := w.liveness.ControlledShutdownOffset(1); ok || brokers != len(w.liveness.brokers) {
 			t.Errorf("the soft state changed: %d", got)
 		}
 	}

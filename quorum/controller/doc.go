@@ -15,9 +15,11 @@
 //
 //   - partition_change.go and elr.go choose the leader, ISR and eligible replicas of one partition.
 //   - elect_unclean.go compares logs when no in-sync replica is left, and elect_crashed.go after a crash of all.
-//   - heartbeat.go, sessions.go and probe.go decide when to fence a broker; isr_leave.go moves its partitions.
+//   - heartbeat.go, sessions.go and broker_probe.go decide when to fence a broker; isr_leave.go moves its partitions.
 //   - dryrun.go, retries.go and late_request.go wrap every admin request.
 //   - restore_*.go recover partitions from the brokers' logs after a restore or an undelete.
+//   - balance*.go are the [Balancer]. It decides when to plan and which moves start; package planner computes them.
+//     usage_*.go hold the sizes that it plans with, and remove_brokers.go empties brokers through it.
 //
 // The scripts in testdata show each decision with its records.
 //
@@ -34,9 +36,9 @@
 //
 // # Soft state
 //
-// Heartbeats, inventories and quota usage change too often to be written to the log. They live in [SoftState]. A
-// decision reads that state and returns its changes as [Decision].Update, so a dry run or a failed decision leaves no
-// trace.
+// Heartbeats, inventories, disk usage and quota usage change too often to be written to the log. They live in
+// [SoftState]. A decision reads that state and returns its changes as [Decision].Update, so a dry run or a failed
+// decision leaves no trace.
 //
 // # Invariants
 //
@@ -47,8 +49,7 @@
 // # Writing a decision
 //
 // The image does not change while a decision runs, so it does not show the decision's own records. Code that depends on
-// them needs an overlay. activeWithout hides the brokers that are being fenced, view holds the changed partitions, and
-// creation.metricNames holds the new topic names.
+// them needs an overlay. activeWithout hides the brokers that are being fenced, and view holds the changed partitions.
 //
 // The image is the tip, which can be ahead of the committed log. A decision may rely on it anyway: if an earlier entry
 // is lost, the guard drops this one too (I2).

@@ -86,12 +86,6 @@ func (v *Inventories) Report(r *InventoryReport) {
 // Received returns the number of reports so far. When it grows, an election may have become possible.
 func (v *Inventories) Received() uint64 { return v.received }
 
-// Forget drops a broker's inventory.
-func (v *Inventories) Forget(broker int32) {
-	delete(v.reports, broker)
-	delete(v.required, broker)
-}
-
 // Reported reports whether a broker's current incarnation has sent an inventory.
 func (v *Inventories) Reported(img *fsm.Image, broker int32) bool { return v.of(img, broker) != nil }
 

@@ -2,7 +2,6 @@ package controller
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"time"
 
@@ -96,15 +95,6 @@ func NewLiveness(sessionTimeout, longTimeout time.Duration) *Liveness {
 
 // SessionTimeout returns how long a broker may miss heartbeats before it is fenced.
 func (l *Liveness) SessionTimeout() time.Duration { return l.sessionTimeout }
-
-// Clone returns a copy that can be read while the original is written.
-func (l *Liveness) Clone() *Liveness {
-	c := *l
-	c.brokers, c.fencings, c.crashed = maps.Clone(l.brokers), maps.Clone(l.fencings), maps.Clone(l.crashed)
-	c.applied, c.appliedBefore = maps.Clone(l.applied), maps.Clone(l.appliedBefore)
-	c.takeovers, c.refused = maps.Clone(l.takeovers), maps.Clone(l.refused)
-	return &c
-}
 
 // Touch records a heartbeat. metadataOffset is the broker's applied offset, or -1. Heartbeats with an old broker epoch
 // are ignored, because that process has been replaced.
@@ -276,12 +266,6 @@ func (l *Liveness) Grant(now time.Time) {
 			l.brokers[id] = c
 		}
 	}
-}
-
-// LastContact returns the time of a broker's last heartbeat.
-func (l *Liveness) LastContact(id int32) (time.Time, bool) {
-	c, ok := l.brokers[id]
-	return c.last, ok
 }
 
 // clears reports whether the broker has sent a heartbeat or registered again since it became a suspect.

@@ -132,21 +132,6 @@ func TestLowestActiveOffsetLooksAtActiveBrokersOnly(t *testing.T) {
 	}
 }
 
-func TestCloneIsIndependent(t *testing.T) {
-	l := NewLiveness(time.Second, LongSessionTimeout)
-	now := time.Unix(0, 0)
-	l.Touch(1, 1, 1, now)
-	c := l.Clone()
-	l.Touch(1, 1, 2, now.Add(time.Second))
-	l.Touch(2, 1, 1, now)
-	if last, ok := c.LastContact(1); !ok || !last.Equal(now) {
-		t.Errorf("the copy changed to %v", last)
-	}
-	if _, ok := c.LastContact(2); ok {
-		t.Error("the copy got a broker")
-	}
-}
-
 // fenceBroker fences one broker, with the given reason. It does nothing if the broker is already fenced.
 func fenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Decision[struct{}] {
 	b, ok := img.Broker(id)

@@ -191,12 +191,6 @@ const (
 	uncleanly
 )
 
-// elect holds an election without an ELR.
-func (c *change) elect() (leader int32, unclean bool) {
-	leader, how := c.electAmong(nil, nil)
-	return leader, how == uncleanly
-}
-
 // electAmong picks the leader. In order of preference:
 //
 //  1. An ISR member, or an ELR member if the ISR is empty. Drained brokers come last.
@@ -300,42 +294,17 @@ func (c *change) lastMember() []int32 {
 // after returns the partition's state after the change.
 func (c *change) after() fsm.Partition { return after(c.was, c.record()) }
 
-// after applies rec to one partition as the fold would, without building a new image.
+// after applies rec to one partition, without building a new image. rec may be nil.
 //
-// It must agree with the fold in package fsm, because [AlterPartitions] returns these epochs to the leader. It ignores
-// LeaderEpoch and AwaitingInventory, which a change never sets.
+// An invalid record changes nothing here. The fold of the decision then fails with the same error, so the result is
+// never proposed or sent.
 func after(was fsm.Partition, rec *metadatav1.PartitionChange) fsm.Partition {
-	now := was
-	if rec == nil {
-		return now
-	}
-	now.PartitionEpoch++
-	if rec.Leader != nil {
-		now.Leader = rec.GetLeader()
-		now.LeaderEpoch++
-	}
-	for _, l := range []struct {
-		to   *[]int32
-		from *metadatav1.BrokerIDs
-	}{
-		{&now.ISR, rec.GetIsr()},
-		{&now.Replicas, rec.GetReplicas()},
-		{&now.Adding, rec.GetAddingReplicas()},
-		{&now.Removing, rec.GetRemovingReplicas()},
-		{&now.ELR, rec.GetEligibleLeaderReplicas()},
-		{&now.LastKnownELR, rec.GetLastKnownElr()},
-	} {
-		if l.from != nil {
-			*l.to = l.from.GetIds()
+	if rec != nil {
+		if now, err := was.Changed(rec); err == nil {
+			return now
 		}
 	}
-	if rec.Recovering != nil {
-		now.Recovering = rec.GetRecovering()
-	}
-	if rec.Directories != nil {
-		now.Directories = uuidsOf(rec.GetDirectories().GetUuids())
-	}
-	return now
+	return was
 }
 
 func changeRecord(rec *metadatav1.PartitionChange) *metadatav1.Record {

@@ -40,7 +40,8 @@ func TestElectionMatrix(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			c := newChange(fooZero, row.was, allBut(3))
 			c.isr, c.election, c.longestLog = row.isr, row.election, 2
-			leader, unclean := c.elect()
+			leader, how := c.electAmong(nil, nil)
+			unclean := how == uncleanly
 			if leader != row.leader || unclean != row.unclean {
 				t.Errorf("elected %d, unclean %t; want %d, %t", leader, unclean, row.leader, row.unclean)
 			}
