@@ -9,15 +9,30 @@ import (
 //
 // It uses the cheapest transfers first. Swapping replicas of 10 GB and 9 GB copies 19 GB to shift 1 GB. A transfer must
 // shift at least a fifth of what it copies, and half between racks. Racks often cannot become even at any price.
+//
+// A dear transfer within a rack may allow a cheap one between racks, so it repeats until it finds none. Otherwise the
+// next plan would find that transfer, and add it to moves that have begun.
 func (p *planner) levelBytes() {
-	for _, yield := range [...]float64{0.9, 0.5, 0.2} {
-		p.levelWithHysteresis(&leveler{brokers: p.open, load: p.weights, shift: func(from, to *plannedBroker) (bool, func(*plannedBroker) bool) {
-			if yield < 0.5 && from.rack != to.rack {
-				return false, inRack(to.rack)
-			}
-			return p.shiftBytes(&transfer{planner: p, from: from, to: to, yield: yield})
-		}})
+	for {
+		p.levelAtYield(0.9)
+		p.levelAtYield(0.5)
+		if !p.levelAtYield(0.2) {
+			return
+		}
 	}
+}
+
+// levelAtYield takes the transfers that shift at least that share of what they copy. It reports whether it took any.
+func (p *planner) levelAtYield(yield float64) bool {
+	before := p.steps
+	shift := func(from, to *plannedBroker) (bool, func(*plannedBroker) bool) {
+		if yield < 0.5 && from.rack != to.rack {
+			return false, inRack(to.rack)
+		}
+		return p.shiftBytes(&transfer{planner: p, from: from, to: to, yield: yield})
+	}
+	p.levelWithHysteresis(&leveler{brokers: p.open, load: p.weights, shift: shift})
+	return p.steps > before
 }
 
 // transfer is the search for steps that shift weight between two brokers, and keep the spread of their topic.
