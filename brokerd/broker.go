@@ -29,6 +29,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/access"
 	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -354,3 +355,15 @@ func (b *Broker) release() error {
 
 // serverDrain bounds the wait for requests in flight when the broker stops.
 const serverDrain = 5 * time.Second
+
+// applyDenials makes all ports and outgoing connections refuse the certificates that an image denies.
+func (b *Broker) applyDenials(img *fsm.Image) {
+	stores := tlsfiles.NewSet(b.cfg.ControllerTLS, b.cfg.AdminTLS)
+	for _, l := range b.cfg.Listeners {
+		stores = append(stores, tlsfiles.NewSet(l.Security.TLS)...)
+	}
+	stores.Deny(access.DenyList(img))
+}
+
+// Image returns the broker's metadata, or nil if it has none yet.
+func (b *Broker) Image() *fsm.Image { return b.metadata.Image() }

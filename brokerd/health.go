@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
@@ -13,6 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/brokerd/refusal"
+	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/sleep"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -168,3 +171,132 @@ func shorten(h *quorumv1.BrokerHealth) *quorumv1.BrokerHealth {
 }
 
 func atMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }
+
+// hungAfter is how long a write or sync may take before its disk is reported as hung. A busy disk can need a second or
+// two. A hung directory stays online, because the disk may return without having lost anything.
+const hungAfter = 5 * time.Second
+
+// directoryHealth describes the log directories. If the metadata log is outside of them, it adds that directory while
+// it hangs.
+func (b *Broker) directoryHealth() (list []*quorumv1.DirectoryHealth) {
+	waiting, holder := b.metadata.Waiting(), b.directories.Metadata
+	for _, d := range b.replicas.DirectoryHealth() {
+		if holder != nil && holder.Path == d.Path {
+			d.Waiting = max(d.Waiting, waiting)
+		}
+		list = append(list, describeDirectory(d))
+	}
+	if holder == nil && waiting >= hungAfter {
+		list = append(list, describeDirectory(replica.DirectoryHealth{Directory: replica.Directory{Path: b.cfg.MetadataDir}, Waiting: waiting}))
+	}
+	return list
+}
+
+func describeDirectory(d replica.DirectoryHealth) *quorumv1.DirectoryHealth {
+	out := &quorumv1.DirectoryHealth{
+		Path: d.Path, State: quorumv1.DirectoryState_DIRECTORY_STATE_OK,
+		FreeBytes: d.FreeBytes, TotalBytes: d.TotalBytes, ReserveBytes: d.ReserveBytes, JournalDamage: d.JournalDamage, NoJournal: d.NoJournal,
+	}
+	if !d.ID.IsZero() {
+		out.DirectoryId = d.ID.Bytes()
+	}
+	switch {
+	case d.Err != nil:
+		out.State, out.Error = quorumv1.DirectoryState_DIRECTORY_STATE_FAILED, healthText(d.Err)
+	case d.Waiting >= hungAfter:
+		out.State, out.Error = quorumv1.DirectoryState_DIRECTORY_STATE_HUNG, fmt.Sprintf("a write or sync has not returned for %s", d.Waiting.Round(time.Second))
+	case d.Full:
+		out.State = quorumv1.DirectoryState_DIRECTORY_STATE_FULL
+	}
+	for _, t := range d.Largest {
+		out.LargestTopics = append(out.LargestTopics, &quorumv1.TopicSize{Topic: t.Topic, SizeBytes: t.SizeBytes})
+	}
+	return out
+}
+
+// addGivenUp adds the newest tails that may hold acknowledged records to a report. Those that still have their records
+// come first, because an operator can act on them.
+func addGivenUp(h *quorumv1.BrokerHealth, tails []stray.Tail) {
+	tails = slices.SortedStableFunc(slices.Values(tails), func(a, b stray.Tail) int {
+		return cmp.Or(cmp.Compare(min(b.Bytes, 1), min(a.Bytes, 1)), b.Since.Compare(a.Since))
+	})
+	h.GivenUpCount = int32(len(tails))
+	for _, t := range atMost(tails, healthItemsMax) {
+		h.GivenUp = append(h.GivenUp, &quorumv1.GivenUpRecords{
+			Topic: t.Topic, PartitionId: t.ID.Partition, FirstOffset: t.First, LastOffset: t.Last, LeaderEpoch: t.LeaderEpoch,
+			TimeMs: t.Since.UnixMilli(), Path: t.Path, Kept: t.Bytes > 0 || t.Err != nil,
+		})
+	}
+}
+
+// refusingStates returns the states in which the broker refuses some clients, or soon will.
+func (b *Broker) refusingStates(img *fsm.Image) (list []refusal.Event) {
+	add := func(reason, fix string, fields ...any) {
+		list = append(list, refusal.Event{Reason: reason, Fields: append(fields, "fix", fix)})
+	}
+	for _, l := range b.cfg.Listeners {
+		const fix = "check sasl.oauthbearer.jwks.endpoint.url, and that the broker can read the keys there"
+		if missing, err := l.Security.SASL.SigningKeys(); missing && err != nil {
+			add("no signing keys for OAUTHBEARER, so every token is refused", fix, "listener", l.Name, "error", err)
+		} else if err != nil {
+			add("cannot refresh the signing keys for OAUTHBEARER, so tokens with a new key are refused", fix, "listener", l.Name, "error", err)
+		}
+	}
+	for _, topic := range b.server.MissingInternalTopics(img) {
+		clients, key := "consumer groups", "offsets.topic.replication.factor"
+		if topic == fsm.TransactionsTopic {
+			clients, key = "transactional producers", "transaction.state.log.replication.factor"
+		}
+		fix := "start more brokers; only if the cluster is meant to be this small, lower " + key + " and restart the brokers"
+		for other := range img.Brokers() {
+			if other.Cordoned() {
+				fix = fmt.Sprintf("remove cordoned.log.dirs from broker %d and restart it, or start more brokers", other.ID)
+			} else if !other.AcceptsReplicas() {
+				fix = fmt.Sprintf("run `skiff broker resume %d`, or start more brokers", other.ID)
+			}
+		}
+		add(clients+" cannot start, because the replication factor of "+topic+" exceeds the number of usable brokers", fix)
+	}
+	stats := b.transactions.Stats()
+	if stats.IDBytes > stats.IDBytesMax-stats.IDBytesMax/10 {
+		add("transactional ids use over 90% of their memory; when it is full, producers with a new id cannot start",
+			"lower transactional.id.expiration.ms and restart the brokers, or give them more memory", "used", stats.IDBytes, "limit", stats.IDBytesMax)
+	}
+	if len(stats.Blocked) > 0 {
+		add("a transactional id is blocked, because its last record is malformed",
+			"if a newer build wrote the record, upgrade the broker; otherwise give the producer another id, and run `skiff txn hanging`. `skiff txn list --state Blocked` lists all such ids",
+			"transactional_id", stats.Blocked[0])
+	}
+	return list
+}
+
+const (
+	// oldTransactionAge is the age from which `skiff doctor` asks the coordinators about a transaction.
+	oldTransactionAge = 10 * time.Second
+	// abortGrace is the time that a coordinator may need to abort a transaction after its timeout, with a failover.
+	abortGrace = time.Minute
+)
+
+// watchTransactions keeps the oldest open transactions ready for the health report, until ctx is done. The report cannot
+// read them itself, because that takes the mutexes of partitions.
+func (b *Broker) watchTransactions(ctx context.Context) {
+	for sleep.For(ctx, healthInterval) {
+		open := atMost(b.replicas.OpenTransactions(), healthItemsMax)
+		b.openTransactions.Store(&open)
+	}
+}
+
+func (b *Broker) addTransactions(h *quorumv1.BrokerHealth) {
+	open := b.openTransactions.Load()
+	if open == nil {
+		return
+	}
+	for _, p := range *open {
+		if age := time.Since(p.Oldest.Started); age >= oldTransactionAge {
+			h.OldTransactions = append(h.OldTransactions, &quorumv1.OldTransaction{
+				Topic: p.Topic, PartitionId: p.ID.Partition, ProducerId: p.Oldest.ProducerID, FirstOffset: p.Oldest.FirstOffset,
+				AgeMs: age.Milliseconds(), Overdue: age-abortGrace > b.cfg.Transactions.WithDefaults().TimeoutMax,
+			})
+		}
+	}
+}

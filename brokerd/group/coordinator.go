@@ -1,3 +1,6 @@
+// Package group is the consumer group coordinator. Each group hashes to a partition of __consumer_offsets, and the
+// leader of that partition coordinates it. Package state implements the protocol, and package shard supplies the
+// goroutines, timers and log access. This package connects the two, and limits the memory of the members.
 package group
 
 import (
@@ -5,6 +8,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"sync/atomic"
 	"time"
 	"unicode/utf16"
 
@@ -203,4 +208,70 @@ func (c *Coordinator) Stats() Stats {
 		}
 	}
 	return all
+}
+
+// jobsMax bounds the regular expressions that a broker resolves at once. A new topic starts a job for every group that
+// has one, and those jobs must not take all processors.
+const jobsMax = 2
+
+// ServesConsumers reports whether group.coordinator.rebalance.protocols allows KIP-848 groups.
+func (c *Coordinator) ServesConsumers() bool { return !c.consumersDisabled }
+
+func (c *Coordinator) runJob(ctx context.Context, j machine.Job) {
+	select {
+	case c.jobs <- struct{}{}:
+		j.(*consumer.Job).Run(ctx)
+		<-c.jobs
+	case <-ctx.Done():
+	}
+}
+
+// consumerCounts sums the consumer.Counts of all shards.
+type consumerCounts struct{ groups, members, assignments, expired atomic.Int64 }
+
+func (c *consumerCounts) add(change consumer.Counts) {
+	c.groups.Add(change.Groups)
+	c.members.Add(change.Members)
+	c.assignments.Add(change.Assignments)
+	c.expired.Add(change.Expired)
+}
+
+func (c *consumerCounts) load() consumer.Counts {
+	return consumer.Counts{Groups: c.groups.Load(), Members: c.members.Load(), Assignments: c.assignments.Load(), Expired: c.expired.Load()}
+}
+
+// Progress is a copy of the committed offsets in one partition of the offsets topic.
+type Progress struct {
+	Groups []state.GroupProgress
+	// Coordinated reports whether this broker still coordinates these groups. It does not block.
+	Coordinated func() bool
+}
+
+// Progress copies the committed offsets of all groups that this broker coordinates. It omits a partition that is being
+// loaded, or that moves to another broker meanwhile.
+func (c *Coordinator) Progress(ctx context.Context) []Progress {
+	var all []Progress
+	for _, s := range c.shards.All() {
+		// Records that a tool has written can put a group into a second partition. No request reaches that copy.
+		groups := slices.DeleteFunc(progressOf(ctx, s), func(g state.GroupProgress) bool { return c.shards.Find(g.Group) != s })
+		if len(groups) > 0 {
+			all = append(all, Progress{Groups: groups, Coordinated: s.Serving})
+		}
+	}
+	return all
+}
+
+// progressOf copies in several calls, so that the shard serves its clients in between.
+func progressOf(ctx context.Context, s *shard.Shard) (groups []state.GroupProgress) {
+	for req := new(state.Progress); s.Serving(); {
+		result := s.Submit(ctx, machine.Call{Request: req}).(*state.ProgressResult)
+		if result.ErrorCode != 0 {
+			break
+		}
+		if groups = append(groups, result.Copied...); len(result.Rest) == 0 {
+			return groups
+		}
+		req = &state.Progress{Groups: result.Rest}
+	}
+	return nil
 }

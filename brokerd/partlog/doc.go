@@ -33,9 +33,9 @@
 //
 // # Transactions
 //
-// The leader checks how a transaction begins (verification.go) and how it ends (marker.go). Every replica derives the
-// open transactions and the last stable offset from its batches (transactions.go). A read_committed read also gets the
-// aborted transactions (aborts.go), and compaction removes them (compact_transactions.go).
+// The leader checks how a transaction begins (verification.go) and how it ends. Every replica derives the open
+// transactions and the last stable offset from its batches (transactions.go). A read_committed read also gets the
+// aborted transactions (aborts.go), and compaction removes them (compact_rewrite.go).
 //
 // # Concurrency
 //
@@ -49,18 +49,18 @@
 //	partition.meta        identity, start offset, recovery point, clean mark    meta.go
 //	leader-epochs         the first offset of each leader epoch                 epochs.go
 //	cleaned               the progress of compaction                            compact_swap.go
-//	cleaning              the end of an unfinished compaction                   compact_floor.go
+//	cleaning              the end of an unfinished compaction                   compact_swap.go
 //	journal-ID-SERIAL     the journal may have records that the segments lack   journal_mark.go
 //	complete              the log has every record that was confirmed           complete.go
 //	cut                   recovery has cut the log, and it must not be elected  damage.go
 //	damaged               an offset that cannot be read                         damage.go
 //	000.log               a sealed segment with offsets 0 to 499                segment.go
 //	000.index             offset, timestamp -> file position                    index.go
-//	000.aborted           its aborted transactions, if it is transactional      aborts_file.go
+//	000.aborted           its aborted transactions, if it is transactional      aborts.go
 //	500.snapshot          the producer state after offset 499                   producers_snapshot.go
 //	500.log               the active segment; its index is in memory
 //
-// A log that never had a record has none of these files (blank.go).
+// A log that never had a record has none of these files (open.go).
 //
 // # Changing the write path
 //

@@ -58,7 +58,7 @@ type Journal struct {
 	opts JournalOptions
 	// replayedID is the id of the file that OpenJournal has replayed without damage, or 0.
 	replayedID uint64
-	// missed has the names of the journal marks whose entries a replay had to drop; see journal_missed.go.
+	// missed has the names of the journal marks whose entries a replay had to drop; see journal_replay.go.
 	missed map[string]bool
 	// file is nil until the journal has a file.
 	file atomic.Pointer[journalFile]

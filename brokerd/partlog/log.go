@@ -70,7 +70,7 @@ type Log struct {
 
 	// next is end, for the holder of writer. writer guards next, blank, producers and snapshot.
 	next int64
-	// blank is true while the log has no files; see blank.go.
+	// blank is true while the log has no files; see open.go.
 	blank     bool
 	producers *producers
 	// snapshot is the producer state at the last roll or truncation, or from recovery. Retain writes it to disk.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -13,6 +14,30 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 )
+
+// Codec is a compression type. The values are those of the batch attributes.
+type Codec int8
+
+// The codecs.
+const (
+	CodecNone Codec = iota
+	CodecGzip
+	CodecSnappy
+	CodecLZ4
+	CodecZstd
+)
+
+var codecNames = [...]string{"none", "gzip", "snappy", "lz4", "zstd"}
+
+// String returns Kafka's name of the codec.
+func (c Codec) String() string {
+	if c.known() {
+		return codecNames[c]
+	}
+	return fmt.Sprintf("codec(%d)", int8(c))
+}
+
+func (c Codec) known() bool { return c >= CodecNone && c <= CodecZstd }
 
 // Compression describes how to compress records.
 type Compression struct {

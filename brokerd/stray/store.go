@@ -1,6 +1,21 @@
+// Package stray keeps replicas that are no longer assigned to a broker. This happens when a topic is deleted, a
+// partition is reassigned, or a restored snapshot does not contain the topic.
+//
+// Instead of deleting such a replica, the broker moves it to stray/ and saves the topic's name and configs with it. The
+// replica can be moved back, for example to undelete the topic. It is purged when it is old or the disk is nearly full.
+// Callers must purge only if the metadata is trusted (I22).
+//
+// The same directory holds tails: the records that a follower has cut off its log. A tail is never moved back, but an
+// operator can print it.
+//
+// Every step is atomic, so after a crash a replica is complete in one of the two directories. For the same reason a
+// Store is safe for concurrent use, even by two processes: if both rename the same replica, one of them finds it gone.
+//
+// docs/internals/formats/stray.md describes the names and files.
 package stray
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,11 +23,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sys/unix"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/vfs"
@@ -234,4 +251,87 @@ func (s *Store) renameAndSync(from, to string) error {
 		}
 	}
 	return nil
+}
+
+// measured caches the sizes of the strays, which never change. Once stored, it is read-only.
+type measured struct {
+	// changes is the result of Store.Changes before the strays were listed.
+	changes uint64
+	sizes   map[Name]int64
+	sum     int64
+}
+
+// Bytes returns the size of the logs of all strays. It reads the disk only if the strays have changed.
+func (s *Store) Bytes() (int64, error) {
+	was, now := s.measured.Load(), &measured{changes: s.Changes(), sizes: map[Name]int64{}}
+	if was == nil {
+		was = &measured{}
+	} else if was.changes == now.changes {
+		return was.sum, nil
+	}
+	names, err := s.names()
+	if err != nil {
+		return 0, err
+	}
+	for _, n := range names {
+		size, ok := was.sizes[n]
+		if !ok {
+			summary, err := s.Inspect(n)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				s.logger.Warn("could not measure a stray replica", "stray", n, "error", err)
+			}
+			size = summary.SizeBytes
+		}
+		now.sizes[n] = size
+		now.sum += size
+	}
+	s.measured.Store(now)
+	return now.sum, nil
+}
+
+// Device returns the device number of the file system that contains dir, or "" if it cannot be read.
+func Device(dir string) string {
+	var st unix.Stat_t
+	if unix.Stat(dir, &st) != nil {
+		return ""
+	}
+	return strconv.FormatUint(uint64(st.Dev), 10) //nolint:gosec,unconvert // the type differs between systems
+}
+
+const (
+	// AgesFile is in the log directory. It holds the lineage of the last completed [Store.ResetAges].
+	AgesFile   = "stray-ages"
+	agesMagic  = "SBSA"
+	agesFormat = 1
+)
+
+// ResetAges resets the age of all strays, unless it has done so for this lineage before. It is called when a restore is
+// confirmed, so that operators have the full retention time to recover them. It can be repeated after a crash.
+func (s *Store) ResetAges(lineage fsm.LineageID, now time.Time) error {
+	path := filepath.Join(s.dataDir, AgesFile)
+	want, err := disk.Seal(agesMagic, agesFormat, []byte(lineage.String()))
+	if err != nil {
+		return err
+	}
+	// An unreadable file counts as missing, because a second reset only keeps the strays longer.
+	if have, err := disk.ReadFile(path, int64(len(want))); err == nil && bytes.Equal(have, want) {
+		return nil
+	}
+	names, err := s.names()
+	if err != nil {
+		return err
+	}
+	// All changes precede the syncs, so that the file system can commit them together.
+	touch := func(dir string) error { return s.do.chtimes(dir, now, now) }
+	for _, step := range []func(string) error{touch, s.do.syncDir} {
+		for _, n := range names {
+			if err := step(s.path(n.String())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return fmt.Errorf("reset the age of a stray replica: %w", err)
+			}
+		}
+	}
+	if err := s.resetTailAges(now); err != nil {
+		return err
+	}
+	return s.do.writeFile(path, want, 0o600)
 }

@@ -1,9 +1,14 @@
+// Package txn is the transaction coordinator of a broker. It runs the rules of package state on the partitions of
+// __transaction_state that the broker leads, and connects them to the leaders of other partitions. It does not check
+// rights; package kafka does.
 package txn
 
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -199,3 +204,67 @@ func (c *Coordinator) Stats() Stats {
 	}
 	return all
 }
+
+// blockedIDs collects the blocked ids of all shards, so that a health report needs no search through a million ids.
+type blockedIDs struct {
+	mu sync.Mutex
+	// counts, guarded by mu, has the number of machines that block each id. A machine can overlap with its successor.
+	counts map[string]int
+}
+
+func (b *blockedIDs) add(id string, change int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.counts == nil {
+		b.counts = map[string]int{}
+	}
+	if b.counts[id] += change; b.counts[id] == 0 {
+		delete(b.counts, id)
+	}
+}
+
+func (b *blockedIDs) list() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Sorted(maps.Keys(b.counts))
+}
+
+const (
+	// defaultBytes is the default of Config.BytesMax. It holds a million ids of 80 characters.
+	defaultBytes = 256 << 20
+	// workShare is the inverse of the budget's share for open transactions and waiting calls.
+	workShare = 8
+)
+
+// budget implements state.Budget for all shards of a broker (I20).
+//
+// Checking and adding are separate steps, so requests in progress can exceed a limit by their own size. Ids that are
+// loaded from the log are counted but never rejected.
+type budget struct {
+	limits [state.Accounts]int64
+	used   [state.Accounts]atomic.Int64
+	log    loglimit.Logger
+}
+
+func newBudget(bytes int64, log loglimit.Logger) *budget {
+	return &budget{limits: [...]int64{state.IDs: bytes - bytes/workShare, state.Work: bytes / workShare}, log: log}
+}
+
+// Allows implements state.Budget.
+func (b *budget) Allows(a state.Account, bytes int) bool {
+	used := b.used[a].Load()
+	if used+int64(bytes) <= b.limits[a] {
+		return true
+	}
+	if a == state.IDs {
+		b.log.Warn("new transactional id rejected: ids use too much memory; lower transactional.id.expiration.ms",
+			"used", used, "limit", b.limits[a])
+	} else {
+		b.log.Warn("transaction request rejected: open transactions use too much memory", "requested", bytes,
+			"used", used, "limit", b.limits[a])
+	}
+	return false
+}
+
+// Add implements state.Budget.
+func (b *budget) Add(a state.Account, bytes int) { b.used[a].Add(int64(bytes)) }

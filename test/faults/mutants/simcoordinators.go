@@ -9,9 +9,9 @@ var simulatedCoordinators = Suite{
 		either("brokerd/txn/state/add.go", "if %s && st.phase", "fromBroker", "a deposed coordinator confirms an addition"),
 		before("brokerd/txn/state/end.go", "s.answerAfter(e, st)\n", "a deposed coordinator confirms an end",
 			"s.reply(e.pop().call, s.success(req, st.current()))\nreturn"),
-		unless("brokerd/partlog/marker.go", "&& %s {", "m.CoordinatorEpoch < last.coordinatorEpoch", "a deposed coordinator writes a marker"),
+		unless("brokerd/partlog/transactions.go", "&& %s {", "m.CoordinatorEpoch < last.coordinatorEpoch", "a deposed coordinator writes a marker"),
 		unless("brokerd/group/state/transaction.go", "&& %s {", "s.Late(req.ProducerID, req.ProducerEpoch, c.Connection)", "late offsets join the next transaction"),
-		either("brokerd/group/state/offsets_pending.go", "(!exists || %s)", "old.position < o.position", "the later marker wins"),
+		either("brokerd/group/state/transaction.go", "(!exists || %s)", "old.position < o.position", "the later marker wins"),
 		unless("brokerd/shard/load.go", "if %s {", "h.IsTransactional()", "loaded offsets are never pending"),
 	},
 	Mutants: transactionsNotice(

@@ -3,7 +3,7 @@ package main
 import "time"
 
 const (
-	markerFile = "brokerd/partlog/marker.go"
+	markerFile = "brokerd/partlog/transactions.go"
 	// anomaly is in the output of a test only if the checker of package transactions has failed it.
 	anomaly = "breaks with an anomaly"
 )
