@@ -12,7 +12,7 @@
 // of a file begins with its subject:
 //
 //	node, config           the Node, its settings and Raft's; service and server are its gRPC side
-//	raft_*                 Raft with its store and transport; who the members and the leader are
+//	raft_node              Raft with its store and transport; who the members and the leader are
 //	proposer, statemachine entries into the log and out of it
 //	election_*             the election timeout; fast failover after a kill
 //	leadership*            starting and stopping the controller; leadership transfer
@@ -21,12 +21,12 @@
 //	snapshot_*             when Raft snapshots are taken; their download; the settings of package archive
 //	rollback*              detecting that all disks went back in time; for one disk, see transport/lostentries.go
 //	restore_*, recovery_*  this node's side of a restore and a recovery
-//	successor*             a restore or a recovery has replaced this quorum
+//	successor              a restore or a recovery has replaced this quorum
 //	disk_*                 a full disk, a hung disk, a deleted data directory
 //	broker_*               health reports of brokers; the dialer for controller/broker_probe.go
-//	status*, metrics*      Status, /readyz and Prometheus
+//	status, metrics*       Status, /readyz and Prometheus
 //
-// history, featurelevel, kafkaport and tls* connect the features of those names. Decisions about brokers, topics and
+// history, featurelevel, kafkaport and tls connect the features of those names. Decisions about brokers, topics and
 // partitions are not here, but in package controller.
 //
 // # Concurrency

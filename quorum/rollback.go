@@ -9,12 +9,16 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/loglimit"
 	"github.com/skiffmq/skiff/internal/sleep"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // Raft cannot notice that all its disks were rolled back together, for example to last night's machine images. Only the
@@ -144,4 +148,156 @@ func (r *rollback) expiry() <-chan time.Time {
 		return nil
 	}
 	return time.After(time.Second)
+}
+
+// coldStartWait limits how long the first leader after a restart of the quorum waits for the brokers. A running broker
+// reconnects and reports about once a second.
+const coldStartWait = 3 * time.Second
+
+// isColdStart reports whether the quorum may have had no active controller since this process started. It has had one if
+// the process is registered, or if the last leader that it heard from has claimed. Registering alone can take seconds.
+func (r *rollback) isColdStart() bool {
+	img := r.machine.image.Load()
+	if self, ok := img.Controller(r.self.NodeID); ok && self.IncarnationID == r.incarnation {
+		return false
+	}
+	if term := r.raft.network.Heard().Term; img.ClaimOffset() >= 0 && term == uint64(img.ControllerEpoch()-img.EpochBase()) {
+		return false
+	}
+	return img.ClaimOffset() >= 0 || r.logHasClaim() // brokers receive nothing before the first claim of a lineage
+}
+
+// awaitBrokerPositions delays the leader of term until the brokers have reported their positions. The disks may have
+// been rolled back while the quorum was down, and even the claim would then reuse a metadata offset
+// (docs/internals/design/recovery.md#rollback).
+func (r *rollback) awaitBrokerPositions(term uint64) {
+	if r.raftBarrier() != nil { // until the log is applied, the image lacks the latest brokers
+		return
+	}
+	timeout := time.After(coldStartWait)
+	for r.raft.leadsIn(term) && r.isColdStart() {
+		missing := awaitedBrokers(r.machine.image.Load(), r.positions.newerThan(rollbackTTL))
+		if len(missing) == 0 {
+			return
+		}
+		select {
+		case <-r.brokerReported:
+		case <-timeout:
+			r.logger.Warn("brokers did not report after the restart of the quorum; continuing without them", "brokers", missing, "duration", coldStartWait)
+			return
+		case <-r.ctx.Done():
+			return
+		}
+	}
+}
+
+// awaitedBrokers returns the brokers that a cold start still waits for. Fenced brokers may be gone for good, so they
+// count only until any broker has reported. They must count until then, because all brokers are fenced in the backup of
+// a stopped cluster.
+func awaitedBrokers(img *fsm.Image, reports []*quorumv1.BrokerPosition) []int32 {
+	var ids []int32
+	for b := range img.Brokers() {
+		reported := slices.ContainsFunc(reports, func(p *quorumv1.BrokerPosition) bool { return p.GetBrokerId() == b.ID })
+		if !reported && (!b.Fenced || len(reports) == 0) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// logHasClaim reports whether the Raft log has a claim that is not applied yet, as it does after a restart. The first
+// command in a log is always a claim. An unreadable entry counts as one, which is the safe answer.
+func (r *rollback) logHasClaim() bool {
+	for index := r.snapshotIndex() + 1; index <= r.raft.LastIndex(); index++ {
+		var entry raft.Log
+		if r.raft.entries.GetLog(index, &entry) != nil || entry.Type == raft.LogCommand {
+			return true
+		}
+	}
+	return false
+}
+
+// entryLookupsMax limits the concurrent calls of hasOtherEntry, because each holds a piece of the history in memory
+// (I20).
+const entryLookupsMax = 8
+
+// lacksPosition reports whether a broker has applied records of this lineage that this node does not have.
+//
+// After a rollback, Raft uses the same terms again, so the quorum can reach the broker's position with other records.
+// Those were decided at another time, so the time of the last batch is compared too. The digest would not do, because
+// it also differs on a broker that has folded the right entries wrongly.
+func (r *rollback) lacksPosition(ctx context.Context, p *quorumv1.BrokerPosition) bool {
+	img, applied := r.machine.image.Load(), recovery.PositionFromProto(p.GetApplied())
+	switch {
+	case !proto.Equal(p.GetLineage(), img.Lineage().ID.Proto()):
+		return false
+	case recovery.PositionOf(img).Lacks(applied, img.ClaimOffset()):
+		return true
+	case p.GetLastBatchTimeMs() == 0:
+		return false
+	case applied.Next == img.NextOffset():
+		return p.GetLastBatchTimeMs() != img.LastBatchTimeMs()
+	}
+	other, err := r.hasOtherEntry(ctx, applied, p.GetLastBatchTimeMs())
+	if err != nil && ctx.Err() == nil {
+		if suppressed, due := r.lookupLog.Allow("lookup"); due {
+			r.logger.Warn("could not compare a broker's metadata with the history", "metadata_offset", applied.Next-1, "error", err, "suppressed", suppressed)
+		}
+	}
+	return other
+}
+
+// hasDiverged implements [rpc.Deps.HasDiverged].
+func (r *rollback) hasDiverged(ctx context.Context, req *controllerv1.FollowRequest) bool {
+	return req.GetLastBatchTimeMs() != 0 && r.lacksPosition(ctx, &quorumv1.BrokerPosition{
+		Lineage: req.GetLineage(), LastBatchTimeMs: req.GetLastBatchTimeMs(),
+		Applied: &quorumv1.Position{ControllerEpoch: req.GetControllerEpoch(), NextMetadataOffset: req.GetNextMetadataOffset()},
+	})
+}
+
+// hasOtherEntry reports whether this node's log differs from one that ends at end with a batch of timeMs. It returns
+// false if the node no longer keeps that part of the log.
+func (r *rollback) hasOtherEntry(ctx context.Context, end recovery.Position, timeMs int64) (bool, error) {
+	select {
+	case r.entryLookups <- struct{}{}:
+		defer func() { <-r.entryLookups }()
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+	entry, err := r.entryContaining(ctx, end.Next-1)
+	if entry == nil || err != nil {
+		return false, err
+	}
+	envelope, err := fsm.DecodeEnvelope(entry.GetEnvelope())
+	if err != nil {
+		return false, err
+	}
+	ownEnd, ownTimeMs := recovery.Position{Epoch: entry.GetControllerEpoch(), Next: entry.GetFirstMetadataOffset()}, int64(0)
+	for _, batch := range envelope.GetBatches() {
+		ownEnd.Next += int64(len(batch.GetRecords()))
+		ownTimeMs = batch.GetTimeMs()
+	}
+	return ownEnd != end || ownTimeMs != timeMs, nil
+}
+
+// entryContaining returns the entry with the record at a metadata offset, from the feed or the history. It returns nil
+// if neither has it.
+func (r *rollback) entryContaining(ctx context.Context, offset int64) (*controllerv1.EntryApplied, error) {
+	found := r.feed.Containing(offset)
+	if found != nil || r.history == nil {
+		return found, nil
+	}
+	err := r.history.Pieces(ctx, r.plan.LineageID(), offset, func(p history.Piece) error {
+		entries, err := p.Entries()
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if e.GetFirstMetadataOffset() <= offset && offset < p.Next {
+				found = e
+			}
+		}
+		return history.ErrStop
+	})
+	return found, err
 }

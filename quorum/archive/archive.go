@@ -8,15 +8,21 @@
 package archive
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 const (
@@ -184,4 +190,133 @@ func (a *Archive) writeIfNew(img *fsm.Image, now time.Time) error {
 
 func (a *Archive) setNewest(n name) {
 	a.updateStatus(func(s *Status) { s.LastFile, s.LastOffset = n.String(), n.offset })
+}
+
+// Only the owner may read the archive, because snapshots contain all topics, addresses and credentials.
+const (
+	dirPerm     = 0o700
+	filePerm    = 0o600
+	bufferBytes = 256 << 10
+)
+
+// prepare creates the directory and deletes this node's leftover temporary files.
+func (a *Archive) prepare() error {
+	if err := os.Mkdir(a.cfg.Dir, dirPerm); err == nil {
+		if err := disk.SyncDir(filepath.Dir(a.cfg.Dir)); err != nil {
+			return fmt.Errorf("create the archive directory: %w", err)
+		}
+	} else if !errors.Is(err, os.ErrExist) {
+		return fmt.Errorf("create the archive directory: %w", err)
+	}
+	entries, err := os.ReadDir(a.cfg.Dir)
+	if err != nil {
+		return fmt.Errorf("list the archive: %w", err)
+	}
+	for _, entry := range entries {
+		if !isUnfinished(entry, a.cfg.NodeID) {
+			continue
+		}
+		if err := os.Remove(filepath.Join(a.cfg.Dir, entry.Name())); err != nil {
+			return fmt.Errorf("remove an unfinished file: %w", err)
+		}
+	}
+	return nil
+}
+
+// write stores img atomically. If it returns nil, the file survives a power cut.
+func (a *Archive) write(img *fsm.Image, n name) error {
+	temp := filepath.Join(a.cfg.Dir, n.unfinished(a.cfg.NodeID))
+	if err := writeVerified(img, temp); err != nil {
+		return errors.Join(err, removeIfThere(temp))
+	}
+	if err := os.Rename(temp, a.path(n)); err != nil {
+		return errors.Join(err, removeIfThere(temp))
+	}
+	return disk.SyncDir(a.cfg.Dir)
+}
+
+// writeVerified writes img to path and verifies the encoded bytes on the way.
+func writeVerified(img *fsm.Image, path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, filePerm)
+	if err != nil {
+		return err
+	}
+	verifier := fsm.NewSnapshotVerifier()
+	w := bufio.NewWriterSize(io.MultiWriter(verifier, f), bufferBytes)
+	err = errors.Join(fsm.WriteSnapshot(img, w), w.Flush(), verifier.Close(), f.Sync())
+	return errors.Join(err, f.Close())
+}
+
+func removeIfThere(path string) error {
+	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// verify checks that the file is a complete, valid snapshot.
+func verify(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	verifier := fsm.NewSnapshotVerifier()
+	_, err = io.Copy(verifier, f)
+	if err == nil {
+		err = verifier.Close()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// retain deletes the lineage's files that exceed the count or age limit. The newest readable file is always kept, so a
+// damaged newer file cannot push out the last good one.
+func (a *Archive) retain(lineage fsm.LineageID, now time.Time) error {
+	files, err := list(a.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	files = slices.DeleteFunc(files, func(f file) bool { return f.lineage != lineage })
+	surplus := a.surplus(files, now)
+	if len(surplus) == 0 {
+		return nil
+	}
+	kept, ok := a.newestGood(files)
+	if !ok {
+		return fmt.Errorf("no archived snapshot of lineage %s is readable; nothing was removed", lineage)
+	}
+	for _, f := range surplus {
+		if f.name == kept {
+			continue
+		}
+		if err := removeIfThere(a.path(f.name)); err != nil {
+			return fmt.Errorf("remove expired snapshot: %w", err)
+		}
+		a.updateStatus(func(s *Status) { s.Removed++ })
+		a.cfg.Logger.Info("removed a snapshot from the archive", "path", f.String())
+	}
+	return disk.SyncDir(a.cfg.Dir)
+}
+
+// surplus returns the files that exceed the retention limits, oldest first.
+func (a *Archive) surplus(files []file, now time.Time) (list []file) {
+	for i, f := range files {
+		tooMany := a.cfg.RetentionCount > 0 && len(files)-i > a.cfg.RetentionCount
+		tooOld := a.cfg.RetentionAge > 0 && now.Sub(f.modified) > a.cfg.RetentionAge
+		if tooMany || tooOld {
+			list = append(list, f)
+		}
+	}
+	return list
+}
+
+// newestGood returns the newest file that passes verification.
+func (a *Archive) newestGood(files []file) (name, bool) {
+	for _, f := range slices.Backward(files) {
+		err := verify(a.path(f.name))
+		if err == nil {
+			return f.name, true
+		}
+		a.cfg.Logger.Error("archive file is unreadable", "path", f.String(), "error", err)
+	}
+	return name{}, false
 }

@@ -50,3 +50,18 @@ func (c *Client) ExpireDelegationToken(ctx context.Context, req *controllerv1.Ex
 func (c *Client) ListDelegationTokens(ctx context.Context, req *controllerv1.ListDelegationTokensRequest) (*controllerv1.ListDelegationTokensResponse, error) {
 	return invoke(ctx, c, services.ListDelegationTokens, req, idempotent)
 }
+
+// DenyCertificate makes all nodes refuse the certificates with one name.
+func (c *Client) DenyCertificate(ctx context.Context, req *controllerv1.DenyCertificateRequest) (*controllerv1.DenyCertificateResponse, error) {
+	return invoke(ctx, c, services.DenyCertificate, req, idempotent)
+}
+
+// AllowCertificate removes a denial.
+func (c *Client) AllowCertificate(ctx context.Context, req *controllerv1.AllowCertificateRequest) (*controllerv1.AllowCertificateResponse, error) {
+	return invoke(ctx, c, services.AllowCertificate, req, idempotent)
+}
+
+// ListDeniedCertificates lists the denials.
+func (c *Client) ListDeniedCertificates(ctx context.Context, req *controllerv1.ListDeniedCertificatesRequest) (*controllerv1.ListDeniedCertificatesResponse, error) {
+	return invoke(ctx, c, services.ListDeniedCertificates, req, idempotent)
+}

@@ -19,7 +19,7 @@
 //   - dryrun.go, retries.go and late_request.go wrap every admin request.
 //   - restore_*.go recover partitions from the brokers' logs after a restore or an undelete.
 //   - balance*.go are the [Balancer]. It decides when to plan and which moves start; package planner computes them.
-//     usage_*.go hold the sizes that it plans with, and remove_brokers.go empties brokers through it.
+//     usage.go holds the sizes that it plans with, and remove_brokers.go empties brokers through it.
 //
 // The scripts in testdata show each decision with its records.
 //

@@ -54,7 +54,7 @@ type Liveness struct {
 	applied, appliedBefore map[int32]int64
 	// crashed holds the brokers that have recently restarted after a crash, with the time of their first unfencing or zero.
 	crashed map[int32]time.Time
-	// takeovers and refused record conflicts over broker ids; see registration_conflicts.go.
+	// takeovers and refused record conflicts over broker ids; see registration.go.
 	takeovers map[int32]takeover
 	refused   map[int32]refusedRegistration
 }

@@ -2,10 +2,15 @@ package controller
 
 import (
 	"crypto/hmac"
+	"crypto/pbkdf2"
 	"crypto/sha512"
+	"encoding/base64"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -283,4 +288,24 @@ func ListDelegationTokens(img *fsm.Image, env *Env, req *controllerv1.ListDelega
 		}
 	}
 	return Decision[*controllerv1.ListDelegationTokensResponse]{Reply: reply}
+}
+
+// withCredentials returns a copy of a new token with the SCRAM credentials that brokers check it against.
+//
+// The password is the token's HMAC in base64 (KIP-48). It is too long to guess, so the token id suffices as the salt.
+// One iteration would suffice too, but clients reject fewer than 4,096, which take about 3 ms.
+func withCredentials(secret fsm.Secret, t *metadatav1.DelegationToken) (*metadatav1.DelegationToken, error) {
+	t = proto.CloneOf(t)
+	password, salt := base64.StdEncoding.EncodeToString(TokenHMAC(secret, t.GetTokenId())), []byte(t.GetTokenId())
+	for _, m := range []fsm.ScramMechanism{fsm.ScramSHA256, fsm.ScramSHA512} {
+		salted, err := pbkdf2.Key(scramHash(m), password, salt, scramIterationsMin, scramHash(m)().Size())
+		if err != nil {
+			return nil, fmt.Errorf("derive the token's credential for %s: %w", m, err)
+		}
+		stored, server := scramKeys(m, salted)
+		t.Credentials = append(t.Credentials, &metadatav1.UserScramCredential{
+			Name: t.GetTokenId(), Mechanism: int32(m), Salt: salt, StoredKey: stored, ServerKey: server, Iterations: scramIterationsMin,
+		})
+	}
+	return t, nil
 }

@@ -1,3 +1,15 @@
+// Package history stores the entries that a quorum node has applied, for longer than Raft keeps them. It lets `skiff
+// history` and `skiff explain` show past metadata and the reason for each change.
+//
+// A [Log] is a sequence of segment files. Each starts with a base image, followed by consecutive entries. The
+// [Recorder] follows the node's feed and is the only writer. Readers see flushed entries and take no lock during I/O.
+//
+// A [Hole] appears when the node catches up from a snapshot, or when a file is damaged. The [Backfiller] downloads the
+// missing entries from other nodes into a [Fill]. They join the log only if they turn the image before the hole into
+// the image after it.
+//
+// The history is not part of the replicated state. A node keeps working if it is damaged or lost.
+// docs/internals/formats/history.md describes the files.
 package history
 
 import (
@@ -290,3 +302,29 @@ func (l *Log) Abandon() {
 
 // Close syncs the buffered entries and closes the log.
 func (l *Log) Close() error { return l.finish() }
+
+// Hole is a range of metadata offsets that is missing between two segments of the same lineage.
+type Hole struct {
+	// The missing range is [From, Next).
+	From, Next int64
+	Lineage    fsm.LineageID
+}
+
+// String describes the missing range.
+func (h Hole) String() string {
+	return fmt.Sprintf("metadata offsets %d to %d of lineage %s", h.From, h.Next-1, h.Lineage)
+}
+
+// Holes returns the holes, oldest first. The jump in offsets at a restore is not a hole, because those entries never
+// existed.
+func (l *Log) Holes() []Hole {
+	var holes []Hole
+	segments := l.copySegments()
+	for i := 1; i < len(segments); i++ {
+		before, after := segments[i-1], segments[i]
+		if before.Lineage == after.Lineage && before.Next < after.First {
+			holes = append(holes, Hole{From: before.Next, Next: after.First, Lineage: before.Lineage})
+		}
+	}
+	return holes
+}

@@ -1,7 +1,20 @@
+// Package identity records which node, cluster and lineage a data directory belongs to.
+//
+// A directory gets a random id at its first start. It joins a cluster once, through the two-phase commit that package
+// bootstrap runs for `skiff quorum init` and `skiff snapshot restore`:
+//
+//	step            writes                                   after a crash
+//	AcceptSnapshot  staged-<plan id> (restore only)          the file is verified again
+//	Prepare         plan                                     another plan may replace it
+//	Commit          plan (marked), then raft/, then meta     Open completes the commit
+//
+// From then on the meta file never changes. Open refuses a configuration that contradicts it, with exit code 78.
+// docs/internals/formats/quorum-meta.md describes the files.
 package identity
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -270,3 +283,45 @@ func (d *Directory) WatchLock() (disk.PathWatch, error) {
 
 // Close unlocks the directory.
 func (d *Directory) Close() error { return disk.Unlock(d.lock) }
+
+// Level returns the least level of skiff.version that a build must support to open the directory.
+func (d *Directory) Level() int32 {
+	level := max(fsm.FirstLevel, d.meta.Level)
+	if p := d.committed(); p != nil {
+		level = max(level, p.Level)
+	}
+	return level
+}
+
+// RaiseLevel stores the cluster's level in the meta file, so that older builds refuse the directory. It never lowers
+// the stored level.
+func (d *Directory) RaiseLevel(level int32) error {
+	if level <= d.Level() {
+		return nil
+	}
+	next := d.meta
+	next.Level = level
+	if err := next.save(d.cfg.DataDir); err != nil {
+		return err
+	}
+	d.meta = next
+	return nil
+}
+
+// refuseNewerLevel fails if a meta or plan file names a level that this build does not support. It ignores all other
+// fields, because a newer build may have added some.
+func refuseNewerLevel(path string, payload []byte) error {
+	var file struct {
+		Level int32 `json:"level"`
+		Plan  struct {
+			Level int32 `json:"level"`
+		} `json:"plan"`
+	}
+	if json.Unmarshal(payload, &file) != nil {
+		return nil //nolint:nilerr // the caller decodes the file again and reports the error
+	}
+	if err := fsm.CheckReadable(max(file.Level, file.Plan.Level)); err != nil {
+		return exit.Refused("run the newer Skiff version that wrote this directory", "%s %w; nothing was touched", path, err)
+	}
+	return nil
+}

@@ -1,3 +1,13 @@
+// Package raftstore keeps Raft's state on disk: the log, the term, the vote and the snapshots.
+//
+// [Create] writes a new store. A running node uses [Store] and [Snapshots], which wrap the stores of hashicorp/raft and
+// add three guarantees:
+//
+//   - A vote is written atomically.
+//   - No write follows a failed write.
+//   - A snapshot is verified before Raft may compact the log behind it.
+//
+// Tools use [ReadLog] and [ReadDisk], which never write to the directory. docs/internals/formats/raft-store.md describes the files.
 package raftstore
 
 import (
@@ -6,6 +16,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -231,3 +242,88 @@ func (s *Store) CheckPath() error { return s.watch.Check() }
 
 // Close closes the store.
 func (s *Store) Close() error { return s.inner.Close() }
+
+// operations tracks the store calls in progress, so that the node can detect a hung disk.
+type operations struct {
+	mu      sync.Mutex
+	last    uint64               // most recent id; guarded by mu
+	running map[uint64]Operation // by id, at most one per goroutine; guarded by mu
+}
+
+// Operation is a store call in progress.
+type Operation struct {
+	What  string
+	Since time.Time
+}
+
+// begin registers an operation. Call end when it returns.
+func (o *operations) begin(what string) (end func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.last++
+	id := o.last
+	if o.running == nil {
+		o.running = make(map[uint64]Operation)
+	}
+	o.running[id] = Operation{What: what, Since: time.Now()}
+	return func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		delete(o.running, id)
+	}
+}
+
+func (o *operations) oldest() (id uint64, op Operation) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for i, running := range o.running {
+		if id == 0 || i < id {
+			id, op = i, running
+		}
+	}
+	return id, op
+}
+
+// Oldest returns the longest-running operation and its id. The id is 0 if the store is idle.
+func (s *Store) Oldest() (id uint64, op Operation) { return s.ops.oldest() }
+
+// latencyWindow is the length of one window. A slow write is remembered for one to two windows.
+const latencyWindow = time.Minute
+
+// writeLatency tracks the slowest write in the current and the previous window.
+type writeLatency struct {
+	mu       sync.Mutex // guards the following
+	rotated  time.Time  // start of the current window
+	recent   time.Duration
+	previous time.Duration
+}
+
+func (p *writeLatency) record(took time.Duration, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rotate(now)
+	p.recent = max(p.recent, took)
+}
+
+func (p *writeLatency) slowest(now time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rotate(now)
+	return max(p.recent, p.previous)
+}
+
+// rotate starts a new window if the current one has ended. The caller holds mu.
+func (p *writeLatency) rotate(now time.Time) {
+	switch since := now.Sub(p.rotated); {
+	case since < latencyWindow:
+		return
+	case since < 2*latencyWindow:
+		p.previous = p.recent
+	default:
+		p.previous = 0
+	}
+	p.rotated, p.recent = now, 0
+}
+
+// SlowestWrite returns the duration of the slowest write in the last one to two minutes.
+func (s *Store) SlowestWrite() time.Duration { return s.latency.slowest(time.Now()) }

@@ -3,8 +3,11 @@ package rpc
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -230,4 +233,117 @@ func (a *historyQuery) end(node int32, spans []history.Span) *quorumv1.HistoryEn
 		end.NextMetadataOffset, end.NextTimeMs = a.last.NextOffset(), a.last.LastBatchTimeMs()
 	}
 	return end
+}
+
+// syncedLog returns the log once it contains every applied entry.
+func (s *HistoryService) syncedLog(ctx context.Context) (*history.Log, error) {
+	if s.deps.Recorder == nil {
+		return nil, Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			fmt.Sprintf("node %d keeps no history: set metadata.history.retention.bytes", s.deps.NodeID), "")
+	}
+	ctx, cancel := context.WithTimeout(ctx, history.SyncTimeout)
+	defer cancel()
+	if err := s.deps.Recorder.Sync(ctx); err != nil {
+		return nil, Refusal(codes.Unavailable, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
+			fmt.Sprintf("node %d cannot write its history: %v", s.deps.NodeID, err), "")
+	}
+	return s.deps.Recorder.Log(), nil
+}
+
+// ImageAsOf returns the image at a past offset or time, or the current image if at is nil.
+func (s *HistoryService) ImageAsOf(ctx context.Context, at *quorumv1.AsOf) (*fsm.Image, error) {
+	if at == nil {
+		return s.deps.Image(), nil
+	}
+	l, err := s.syncedLog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if newest := s.deps.Image().AppliedOffset(); at.GetMetadataOffset() > newest {
+		return nil, Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			fmt.Sprintf("metadata offset %d does not exist yet: the newest is %d", at.GetMetadataOffset(), newest), "")
+	}
+	next, err := nextOffset(ctx, l, at)
+	if err != nil {
+		return nil, s.statusOf(err)
+	}
+	img, err := l.At(ctx, next)
+	if err != nil {
+		return nil, s.statusOf(err)
+	}
+	return img, nil
+}
+
+// nextOffset returns the first metadata offset after at.
+func nextOffset(ctx context.Context, l *history.Log, at *quorumv1.AsOf) (int64, error) {
+	if t, ok := at.GetMoment().(*quorumv1.AsOf_TimeMs); ok {
+		return l.OffsetAt(ctx, t.TimeMs)
+	}
+	return at.GetMetadataOffset() + 1, nil
+}
+
+// statusOf converts a read error to a gRPC status with a next step for the user.
+func (s *HistoryService) statusOf(err error) error {
+	if errors.Is(err, history.ErrBeforeRestore) {
+		return Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			fmt.Sprintf("node %d: %v; to see older metadata, run `skiff snapshot inspect FILE` on a snapshot from that time", s.deps.NodeID, err), "")
+	}
+	if errors.Is(err, history.ErrNotKept) {
+		return Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
+			fmt.Sprintf("node %d: %v; ask another node, or raise metadata.history.retention.bytes", s.deps.NodeID, err), "")
+	}
+	return Refusal(codes.Internal, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
+		fmt.Sprintf("the history of node %d cannot be read: %v", s.deps.NodeID, err), "")
+}
+
+// Entries streams a range of the history to another node for its backfill. It holds one block in memory at a time.
+func (s *HistoryService) Entries(req *quorumv1.EntriesRequest, stream grpc.ServerStreamingServer[quorumv1.EntriesResponse]) error {
+	uuid, err := fsm.UUIDFromBytes(req.GetLineage().GetUuid())
+	if err != nil || req.GetFrom() < 0 || req.GetNext() <= req.GetFrom() {
+		return status.Errorf(codes.InvalidArgument, "invalid request: metadata offsets %d to %d of lineage %x", req.GetFrom(), req.GetNext(), req.GetLineage().GetUuid())
+	}
+	if f := s.deps.Fault(); f != nil {
+		return Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
+			fmt.Sprintf("node %d cannot serve history entries: %v", s.deps.NodeID, f), "")
+	}
+	release, err := s.acquire(s.senders)
+	if err != nil {
+		return err
+	}
+	defer release()
+	l, err := s.syncedLog(stream.Context())
+	if err != nil {
+		return err
+	}
+	lineage := fsm.LineageID{Number: req.GetLineage().GetNumber(), UUID: uuid}
+	return s.sendPieces(stream.Context(), l, lineage, req, stream)
+}
+
+func (s *HistoryService) sendPieces(ctx context.Context, l *history.Log, lineage fsm.LineageID, req *quorumv1.EntriesRequest,
+	stream grpc.ServerStreamingServer[quorumv1.EntriesResponse],
+) error {
+	err := l.Pieces(ctx, lineage, req.GetFrom(), func(p history.Piece) error {
+		if err := stream.Send(&quorumv1.EntriesResponse{Frame: p.Frame}); err != nil {
+			return err
+		}
+		if p.Next >= req.GetNext() {
+			return history.ErrStop
+		}
+		return nil
+	})
+	if err != nil {
+		return s.statusOf(err)
+	}
+	return nil
+}
+
+// acquire takes a slot of the semaphore, or fails immediately if all are in use.
+func (s *HistoryService) acquire(slots chan struct{}) (release func(), err error) {
+	select {
+	case slots <- struct{}{}:
+		return func() { <-slots }, nil
+	default:
+		return nil, Refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+			fmt.Sprintf("node %d is already serving %d history requests; try again later", s.deps.NodeID, cap(slots)), "")
+	}
 }

@@ -1,3 +1,13 @@
+// Package rpc implements the gRPC services through which brokers and tools use a quorum node.
+//
+// A handler checks the caller's cluster id and lineage, passes the request and its decision function to package active,
+// and converts the result. Heartbeats that change nothing bypass that queue and get their response from the applied
+// image, so a slow decision cannot delay them.
+//
+// gRPC runs one goroutine for each call. A session adds one that receives heartbeats, and at most one that waits for a
+// decision. A Follow stream adds one that sends, so that the handler can time out on a follower that does not read.
+//
+// A rejection is a gRPC status with a controller.v1.Error as its detail.
 package rpc
 
 import (
@@ -140,4 +150,35 @@ func withTimeout(ctx context.Context, millis int64) (context.Context, context.Ca
 		timeout = min(time.Duration(min(millis, active.MaxOpTime.Milliseconds()))*time.Millisecond, active.MaxOpTime)
 	}
 	return context.WithTimeout(ctx, timeout)
+}
+
+// panicRecovery is the interceptor that turns a handler's panic into an error. Without it, a client that retries one
+// bad request would crash one quorum node after another.
+type panicRecovery struct{ panics *loglimit.Panics }
+
+func (p panicRecovery) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
+	caught := p.panics.Catch(info.FullMethod, func() error {
+		resp, err = handle(ctx, req)
+		return nil
+	})
+	if caught != nil {
+		return nil, bugStatus(caught)
+	}
+	return resp, err
+}
+
+func (p panicRecovery) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
+	caught := p.panics.Catch(info.FullMethod, func() error {
+		err = handle(srv, stream)
+		return nil
+	})
+	if caught != nil {
+		return bugStatus(caught)
+	}
+	return err
+}
+
+// bugStatus is the status of a call whose handler panicked.
+func bugStatus(err error) error {
+	return statusOf(&controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, Message: err.Error()})
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -272,4 +274,94 @@ func (l *Layer) KeepProblemsOf(members []PeerID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.problems, func(p PeerID, _ Problem) bool { return !slices.Contains(members, p) })
+}
+
+// Locate dials a peer to learn its current address, which Refuses will then use.
+func (l *Layer) Locate(ctx context.Context, peer PeerID) error {
+	conn, err := l.dialAny(ctx, peer)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// Connect makes a plain connection to an address, without a handshake.
+func (l *Layer) Connect(ctx context.Context, address string) (net.Conn, error) {
+	return l.dial(ctx, address)
+}
+
+// Verify checks that the peer responds at an address that it has announced, and records the address.
+func (l *Layer) Verify(ctx context.Context, peer PeerID, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	conn, err := l.dialOne(ctx, peer, address)
+	if err != nil {
+		return err
+	}
+	l.book.Announced(peer, address)
+	return conn.Close()
+}
+
+// Refuses reports whether the peer's last working address returns ECONNREFUSED, which means that its process is gone. A
+// timeout does not count. If no address has worked yet, all known addresses must refuse.
+func (l *Layer) Refuses(ctx context.Context, peer PeerID) bool {
+	addresses := l.book.Lookup(peer)
+	if last := l.book.lastSeen(peer); last != "" {
+		addresses = []string{last}
+	}
+	for _, address := range addresses {
+		conn, err := l.dial(ctx, address)
+		if err == nil {
+			conn.Close()
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			return false
+		}
+	}
+	return len(addresses) > 0
+}
+
+// watchedConn calls the OnLost callback once when the peer closes the connection. Raft always has a read pending on
+// accepted connections, so the death of a peer process is noticed immediately.
+type watchedConn struct {
+	net.Conn
+	layer *Layer
+	peer  PeerID
+	once  sync.Once
+}
+
+func (l *Layer) watch(conn net.Conn, peer PeerID) net.Conn {
+	return &watchedConn{Conn: conn, layer: l, peer: peer}
+}
+
+// Read implements net.Conn.
+func (w *watchedConn) Read(p []byte) (int, error) {
+	n, err := w.Conn.Read(p)
+	w.checkClosed(err)
+	return n, err
+}
+
+// errSilenced is returned by a write after Layer.Silence.
+var errSilenced = errors.New("this node stopped sending Raft messages after a disk error")
+
+// Write implements net.Conn. After Layer.Silence it closes the connection instead.
+func (w *watchedConn) Write(p []byte) (int, error) {
+	if w.layer.silenced.Load() {
+		return 0, errors.Join(errSilenced, w.Close())
+	}
+	n, err := w.Conn.Write(p)
+	w.checkClosed(err)
+	return n, err
+}
+
+func (w *watchedConn) checkClosed(err error) {
+	if err != nil && closedByPeer(err) {
+		w.once.Do(func() { w.layer.lost(w.peer) })
+	}
+}
+
+// closedByPeer reports whether err means that the peer closed the connection, as opposed to a timeout or a local Close.
+// A peer that dies in the middle of a TLS record causes io.ErrUnexpectedEOF.
+func closedByPeer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -5,9 +5,9 @@ var rollback = Suite{
 	Name: "rollback", Package: "./brokerd/brokerdtest",
 	Edits: []Edit{
 		unless("quorum/leadership.go", "if leading && %s {", "m.rollback.isColdStart()", "wait"),
-		unless("quorum/rollback_coldstart.go", "|| %s)", "len(reports) == 0", "fenced"),
-		unless("quorum/rollback_divergence.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
-		either("quorum/rollback_divergence.go", "|| %s {", "r.history == nil", "history"),
+		unless("quorum/rollback.go", "|| %s)", "len(reports) == 0", "fenced"),
+		unless("quorum/rollback.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
+		either("quorum/rollback.go", "|| %s {", "r.history == nil", "history"),
 		unless("quorum/rpc/follow.go", "if %s &&", "f.unchecked != nil", "stream"),
 		unless("quorum/bootstrap/search.go", "} else if %s {", "controllers[i] >= 0", "witness"),
 		unless("quorum/successor.go", "if %s ||", "s.outlives(by)", "majority"),

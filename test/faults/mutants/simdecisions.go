@@ -2,7 +2,7 @@ package main
 
 const (
 	moveFile     = "quorum/controller/reassign.go"
-	completeFile = "quorum/controller/reassign_complete.go"
+	completeFile = "quorum/controller/reassign.go"
 	changeFile   = "quorum/controller/partition_change.go"
 	eligibleFile = "quorum/controller/elr.go"
 	configFile   = "quorum/controller/configs.go"

@@ -1,6 +1,8 @@
 package active
 
 import (
+	"time"
+
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -8,6 +10,51 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/controller"
 )
+
+// recovery schedules elections from inventories. After a restore the ISRs in the metadata are outdated, so a partition
+// has no leader until its brokers have reported how far their logs go.
+type recovery struct {
+	// inventories are written only between decisions.
+	inventories *controller.Inventories
+	// due is set when an election may have become possible. running is set until the current run completes.
+	due, running bool
+}
+
+// begin discards the inventories of earlier claims. Brokers report again when they see a new claim.
+func (r *recovery) begin(claimed int64, now time.Time) {
+	r.inventories.Reset(claimed, now)
+	r.due, r.running = false, false
+}
+
+// updateSoftState runs a decision's update, and schedules elections if it stored an inventory.
+func (c *Core) updateSoftState(update func(*controller.SoftState), env *controller.Env) {
+	before := env.Inventories.Received()
+	update(&env.SoftState)
+	if env.Inventories.Received() != before {
+		c.recovery.due, c.unclean.due = true, true
+	}
+}
+
+// electFromInventories queues elections for partitions whose replicas have all reported. It is triggered by a new
+// inventory or a change of the brokers, and repeats until no such partition is left.
+func (c *Core) electFromInventories() {
+	r := &c.recovery
+	img := c.cfg.Image()
+	if !r.due || r.running || !c.active() || img == nil {
+		return
+	}
+	r.due = false
+	if img.NumAwaiting() == 0 {
+		return
+	}
+	r.running = true
+	c.submitInternal("ElectFromInventories", withoutRequest(controller.ElectFromInventories), func(out Outcome) {
+		r.running = false
+		if more, ok := out.Reply.(bool); ok && more {
+			r.due = true
+		}
+	})
+}
 
 // uncleanElections schedules [controller.ElectLongestLogs].
 type uncleanElections struct {

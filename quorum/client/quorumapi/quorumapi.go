@@ -1,3 +1,7 @@
+// Package quorumapi translates Kafka's requests about the metadata quorum into calls of the quorum.
+//
+// Brokers (brokerd/kafka) and quorum nodes (quorum/kafkaport) both serve these requests, and share this code so that
+// their responses are equal. The caller authorizes each request first.
 package quorumapi
 
 import (
@@ -9,11 +13,22 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
+
+// Quorum is the part of the quorum client that this package uses.
+type Quorum interface {
+	// QuorumObservers returns the status of a quorum node. The active controller also reports each broker's progress.
+	QuorumObservers(ctx context.Context, address string) (*quorumv1.StatusResponse, error)
+	// ChangeQuorum starts a change of the voters.
+	ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error)
+	// AwaitQuorumChange waits until a change that ChangeQuorum has accepted is done.
+	AwaitQuorumChange(ctx context.Context, nodeID int32, accepted *quorumv1.ChangeQuorumResponse, progress func(string)) (*quorumv1.Membership, error)
+}
 
 const (
 	// changeTimeoutDefault is the wait for a change if the request has no timeout.
@@ -82,4 +97,36 @@ func (v Voters) change(ctx context.Context, clusterID *string, timeout time.Dura
 
 func refusal(code controllerv1.ErrorCode, format string, args ...any) error {
 	return &client.Error{Code: code, Message: fmt.Sprintf(format, args...)}
+}
+
+// zeroLevelFeaturesVersion is the first ApiVersions version that may list a feature with minimum level 0. Java clients
+// before 3.9 fail on such features.
+const zeroLevelFeaturesVersion = 4
+
+// AddFeatures adds the supported and the finalized feature levels to the response (KIP-584).
+//
+// Features such as share.version and streams.version are omitted, because clients would switch to protocols that
+// Skiff lacks. The features epoch is the metadata offset; it must never decrease, because Java clients keep the levels
+// with the highest epoch. It stays -1 (unknown) if img is nil.
+func AddFeatures(resp *kmsg.ApiVersionsResponse, img *fsm.Image) {
+	supported := append(fsm.Supported(), fsm.Derived()...)
+	for _, f := range supported {
+		if f.Min == 0 && resp.Version < zeroLevelFeaturesVersion {
+			continue
+		}
+		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{
+			Name: f.Name, MinVersion: int16(f.Min), MaxVersion: int16(f.Max),
+		})
+	}
+	if img == nil {
+		return
+	}
+	resp.FinalizedFeaturesEpoch = img.AppliedOffset()
+	for _, f := range supported {
+		if level := int16(img.FinalizedLevel(f.Name)); level > 0 {
+			resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
+				Name: f.Name, MinVersionLevel: level, MaxVersionLevel: level,
+			})
+		}
+	}
 }

@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -15,6 +19,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/rpc"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -156,4 +161,132 @@ func (r *registry) checkMove(ctx context.Context, who transport.PeerID, address 
 				who.NodeID, found.address, named, address), "")
 	}
 	return nil
+}
+
+// hintsMax limits how many log entries are searched for addresses.
+const hintsMax = 100_000
+
+// loggedAddress is a member's address from a log entry that may be uncommitted.
+type loggedAddress struct {
+	index   uint64
+	address string
+}
+
+// readHints searches the unapplied part of the log for the members' addresses, newest first.
+//
+// After a restart, the image stays at the last snapshot until there is a leader. If nodes have moved since that
+// snapshot, they need the newer addresses to elect one. Using uncommitted entries is safe, because the handshake
+// verifies the peer.
+func (p *peers) readHints() {
+	hints := map[transport.PeerID]loggedAddress{}
+	others := p.raft.otherServers()
+	missing := func(peer transport.PeerID) bool { return hints[peer].address == "" }
+	applied, last := p.machine.index.Load(), p.raft.LastIndex()
+	for index := last; index > applied && last-index < hintsMax && slices.ContainsFunc(others, missing) && p.ctx.Err() == nil; index-- {
+		var log raft.Log
+		if err := p.raft.store.GetLog(index, &log); err != nil {
+			break // reached the start of the log
+		}
+		for peer, address := range addressesIn(&log) {
+			if _, newer := hints[peer]; !newer {
+				hints[peer] = loggedAddress{index: index, address: address}
+			}
+		}
+	}
+	p.hints.Store(&hints)
+}
+
+// addressesIn returns the addresses of the quorum nodes that an entry registers or adds.
+func addressesIn(log *raft.Log) map[transport.PeerID]string {
+	if log.Type != raft.LogCommand {
+		return nil
+	}
+	envelope, err := fsm.DecodeEnvelope(log.Data)
+	if err != nil {
+		return nil // the state machine reports this error
+	}
+	found := map[transport.PeerID]string{}
+	for _, b := range envelope.GetBatches() {
+		for _, r := range b.GetRecords() {
+			if v := r.GetQuorumVoter(); v.GetAddress() != "" {
+				if directory, err := fsm.UUIDFromBytes(v.GetDirectoryId()); err == nil {
+					found[transport.PeerID{NodeID: v.GetNodeId(), Directory: directory}] = v.GetAddress()
+				}
+			}
+			reg := r.GetControllerRegistered()
+			directory, err := fsm.UUIDFromBytes(reg.GetDirectoryId())
+			listeners, invalid := fsm.ListenersFromProto(reg.GetListeners())
+			if err == nil && invalid == nil && len(listeners) > 0 {
+				found[transport.PeerID{NodeID: reg.GetNodeId(), Directory: directory}] = listeners[0].Address()
+			}
+		}
+	}
+	return found
+}
+
+// hint returns the address that readHints found for peer. It returns "" once the image has caught up with that entry.
+func (p *peers) hint(peer transport.PeerID) string {
+	hints := p.hints.Load()
+	if hints == nil {
+		return ""
+	}
+	if h := (*hints)[peer]; h.index > p.machine.index.Load() {
+		return h.address
+	}
+	return ""
+}
+
+// authenticate returns nil if a response from address, which claims to come from who, may stop this node.
+//
+// Without TLS, any client of the quorum port can register its own address for a stopped member. So unless an operator
+// gave the address, the member must sign it with its directory key (docs/internals/design/voters.md#address-proofs).
+func (p *peers) authenticate(who transport.PeerID, address string) error {
+	if p.book.IsGiven(address) || p.cfg.TLS != nil && !p.cfg.TLS.Optional() {
+		return nil
+	}
+	if who != p.self && !slices.Contains(p.raft.otherServers(), who) {
+		return fmt.Errorf("%s is not a known member", who)
+	}
+	conn, err := p.dialQuorum(address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(p.ctx, statusTimeout)
+	defer cancel()
+	nonce := fsm.RandomUUID(rand.Reader)
+	proof, err := quorumv1.NewQuorumServiceClient(conn).ProveAddress(ctx, &quorumv1.ProveAddressRequest{Address: address, Nonce: nonce.Bytes()})
+	if err != nil {
+		return fmt.Errorf("no proof of the address: %.200q", status.Convert(err).Message())
+	}
+	if !identity.VerifyAddress(who.Directory, address, nonce, proof.GetPublicKey(), proof.GetSignature()) {
+		return errors.New("the proof of the address is invalid")
+	}
+	return nil
+}
+
+// ProveAddress signs one of this node's own addresses. It refuses others, because a process at a false address could
+// forward the request.
+func (s *service) ProveAddress(ctx context.Context, req *quorumv1.ProveAddressRequest) (*quorumv1.ProveAddressResponse, error) {
+	m, key := s.node.member.Load(), s.node.view.Load().key
+	if m == nil {
+		return nil, answerUnformatted(nil, nil)
+	}
+	nonce, err := fsm.UUIDFromBytes(req.GetNonce())
+	if err != nil {
+		return nil, status.Errorf(codes.InvalidArgument, "nonce: %v", err)
+	}
+	if key == nil {
+		return nil, status.Errorf(codes.FailedPrecondition, "node %d has no directory key", m.local.self.NodeID)
+	}
+	local := ""
+	if p, ok := peer.FromContext(ctx); ok && p.LocalAddr != nil {
+		local, _ = splitAddress(p.LocalAddr.String())
+	}
+	address := req.GetAddress()
+	planned := address != "" && address == m.local.plan.AddressOf(m.local.self)
+	if !planned && !slices.Contains(m.peers.candidates(local), address) {
+		return nil, status.Errorf(codes.FailedPrecondition, "node %d advertises %s, not %.100q", m.local.self.NodeID, m.peers.advertised(), address)
+	}
+	return &quorumv1.ProveAddressResponse{PublicKey: key.Public(), Signature: key.SignAddress(address, nonce)}, nil
 }
