@@ -1,9 +1,12 @@
 package main
 
 import (
+	"encoding/pem"
 	"fmt"
 	"slices"
 	"strings"
+
+	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
 // bitnamiUID is the user of Bitnami's and Strimzi's images, and of the Helm chart.
@@ -111,4 +114,16 @@ func imageFiles() []entry {
 		link("/usr/bin/"+program, "usr/bin/"+program+".sh", "opt/kafka/bin/"+program+".sh", "opt/bitnami/kafka/bin/"+program+".sh")
 	}
 	return files
+}
+
+// publicRoots returns Mozilla's CA certificates, which a broker needs to fetch the keys of an OAuth provider. It omits
+// CAs that are only partly trusted, because a PEM file cannot express that.
+func publicRoots() []byte {
+	text := []byte("# Mozilla's CA certificates (MPL-2.0), from golang.org/x/crypto/x509roots.\n")
+	for root := range bundle.Roots() {
+		if root.Constraint == nil {
+			text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
+		}
+	}
+	return text
 }
