@@ -5,22 +5,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"net/url"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/data"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/console"
+	"github.com/skiffmq/skiff/cmd/app/console/login"
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/schema"
+	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/sleep"
+	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
 // consoleGCPercent limits the garbage that large records leave. Go's default would double the history in memory too.
@@ -161,4 +169,105 @@ func listenForConsole(address string, inherited uint) (net.Listener, error) {
 		return nil, exit.Failed("pass an address of this machine with --listen", "%v", err)
 	}
 	return listener, nil
+}
+
+// consoleAccess holds the flags that say who may open the console.
+type consoleAccess struct {
+	console.Access
+	certFile, keyFile string
+}
+
+func addConsoleAccess(flags *pflag.FlagSet) *consoleAccess {
+	a := &consoleAccess{}
+	flags.StringVar(&a.Users.SASL, "auth-sasl", "", "let the cluster's users log in with this `MECHANISM`: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN")
+	flags.StringVar(&a.Users.File, "auth-file", "", "let the users in this `FILE` log in; each line is NAME:BCRYPT_HASH[:CLIENT_FILE]")
+	hosts := strings.FieldsFunc(os.Getenv("SKIFF_CONSOLE_ALLOWED_HOSTS"), func(c rune) bool { return c == ',' || c == ' ' })
+	flags.StringSliceVar(&a.Hosts, "allowed-host", hosts, "serve these host `NAMES` besides localhost and IP addresses; needs a login (env SKIFF_CONSOLE_ALLOWED_HOSTS)")
+	flags.StringVar(&a.certFile, "tls-cert", "", "serve HTTPS with the certificate chain in this PEM `FILE`")
+	flags.StringVar(&a.keyFile, "tls-key", "", "PEM `FILE` with the private key of --tls-cert")
+	return a
+}
+
+// open completes the settings for a listener. It fails if the console would be unsafe, or if no user could log in.
+func (a *consoleAccess) open(ctx context.Context, cluster *inspect.Cluster, address net.Addr, stderr io.Writer) (err error) {
+	a.Logger = config.Logging{Level: "info"}.Logger(stderr, "console")
+	if a.Users.Password, err = login.AdminPassword(); err != nil {
+		return err
+	}
+	if (a.certFile == "") != (a.keyFile == "") {
+		return exit.Usage("pass both", "--tls-cert and --tls-key need each other")
+	}
+	if a.certFile != "" {
+		// Browsers check the names, so a renewed certificate may have other ones.
+		settings := tlsfiles.Config{Listener: "console", Key: tlsfiles.Source{File: a.keyFile}, Chain: tlsfiles.Source{File: a.certFile}, AllowDNChanges: true, AllowSANChanges: true}
+		if a.TLS, err = tlsfiles.Open(settings, a.Logger); err != nil {
+			return exit.Usage("correct --tls-cert and --tls-key", "TLS of the console: %v", err)
+		}
+	}
+	warnings, err := a.Check(address)
+	if err == nil && a.Users.SASL != "" {
+		err = checkSASLListener(ctx, cluster, a.Users.SASL)
+	}
+	daemon.LogWarnings(ctx, a.Logger, warnings)
+	return err
+}
+
+// checkSASLListener fails if the cluster has no users. If the cluster is down, the console starts, and each login fails.
+func checkSASLListener(ctx context.Context, cluster *inspect.Cluster, mechanism string) error {
+	credentials, err := cluster.SASLCredentials(mechanism, "any", "any")
+	if err != nil {
+		return err
+	}
+	if _, err := cluster.ServersFor(ctx, credentials); errors.Is(err, inspect.ErrNoListener) {
+		return exit.Usage("use --auth-file, or add such a listener and pass --controllers (docs/operate/security.md)", "--auth-sasl cannot check passwords: %v", err)
+	}
+	return nil
+}
+
+// url returns the address to open. A listener on all interfaces has none of its own.
+func (a *consoleAccess) url(address net.Addr) string {
+	u := url.URL{Scheme: "http", Host: address.String()}
+	if tcp, ok := address.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
+		u.Host = fmt.Sprintf("%s:%d", slices.Concat(a.Hosts, []string{"localhost"})[0], tcp.Port)
+	}
+	if a.TLS != nil {
+		u.Scheme = "https"
+	}
+	return u.String()
+}
+
+// The console adds its cluster to the commands on its pages, because a shell may have another cluster as its default.
+
+// namesCluster reports whether a word is a flag with which a command names its own nodes.
+func namesCluster(word string) bool {
+	return slices.Contains([]string{"--controllers", "--bootstrap-server", "--config", "--data", "--profile"}, word)
+}
+
+// aimAt returns a function that adds flags to a command line, unless the command lacks them or names a cluster itself.
+func aimAt(flags []string) func(words []string) []string {
+	if len(flags) == 0 {
+		return nil
+	}
+	name := strings.TrimPrefix(flags[0], "--")
+	accepts := map[string]bool{} // by command path; cobra's own search is not safe for concurrent use
+	var walk func(*cobra.Command)
+	walk = func(cmd *cobra.Command) {
+		accepts[cmd.CommandPath()] = cmd.Flag(name) != nil
+		for _, sub := range cmd.Commands() {
+			walk(sub)
+		}
+	}
+	walk(Command())
+	return func(words []string) []string {
+		end, path := slices.Index(words, "skiff")+1, "skiff"
+		for ; end > 0 && end < len(words) && words[end] != "--" && words[end] != ">"; end++ {
+			if _, exists := accepts[path+" "+words[end]]; exists {
+				path += " " + words[end]
+			}
+		}
+		if !accepts[path] || slices.ContainsFunc(words[:end], namesCluster) {
+			return words
+		}
+		return slices.Concat(words[:end], flags, words[end:])
+	}
 }

@@ -1,9 +1,8 @@
 // Package cli assembles the skiff command line from its sub-packages, which are cut by noun. Each imports only those
 // after it: run, diagnose, brokers, restore, voters, data, security, profiles, session.
 //
-// A command is a function that takes the session, in a file named after it: `skiff topic create` is in
-// data/topic_create.go, and data/topic.go holds what the topic commands share. Commands that differ only in one word
-// share a file, as in security/quota_set_unset.go.
+// A command is a function that takes the session, in the file of its noun: `skiff topic create` is in data/topic.go.
+// A long command has a file of its own, such as data/topic_undelete.go.
 //
 // Results go to stdout in the format selected by -o. Errors go to stderr, as one line for the cause and one for the
 // fix. Commands return a [exit.Error] to set the exit code.

@@ -13,8 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/controller"
 )
 
 // The states of a Disk that still accepts writes. The others are "full", "failed" and "hung".
@@ -224,4 +226,24 @@ const nearlyFullShare = 16
 // IsNearlyFull reports whether a directory will soon reach its reserve.
 func IsNearlyFull(d *quorumv1.DirectoryHealth) bool {
 	return d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2)
+}
+
+// Usage returns the free space and the replica sizes that the brokers have reported to the active controller.
+func (c *Cluster) Usage(ctx context.Context) (controller.UsageSnapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	usage := controller.UsageSnapshot{}
+	for first := int32(0); ; {
+		page, err := c.quorum.DescribeUsage(ctx, &controllerv1.DescribeUsageRequest{FirstBrokerId: first})
+		if err == nil {
+			err = usage.AddPage(page)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the disk usage of the brokers: %w", err)
+		}
+		if page.GetNextBrokerId() <= first {
+			return usage, nil
+		}
+		first = page.GetNextBrokerId()
+	}
 }

@@ -25,6 +25,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
+// LogCommand returns `skiff log`.
+func LogCommand() *cobra.Command {
+	cmd := session.ParentCommand("log", "Inspect the metadata log or the records on a node's disk")
+	cmd.AddCommand(logDump())
+	return cmd
+}
+
 // dump prints log entries as they are read, so that memory use does not grow with the log.
 type dump struct {
 	w       io.Writer

@@ -1,17 +1,25 @@
 package security
 
 import (
+	"context"
+	"encoding/base64"
+	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
+	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/controller"
 )
 
 // ACLCommand returns `skiff acl`.
@@ -137,4 +145,152 @@ func aclText(e *metadatav1.AccessControlEntry) string {
 		return err.Error()
 	}
 	return a.String()
+}
+
+// listedACL is one entry in the output of list.
+type listedACL struct {
+	ID    string `json:"id"`
+	Entry string `json:"entry"`
+}
+
+var listACLs = session.Query[*controllerv1.ListAclsRequest, *controllerv1.ListAclsResponse]{
+	Verb: "list access control entries", Send: (*client.Client).ListAcls, Decide: controller.ListAcls,
+}
+
+func aclList(s *session.Session) *cobra.Command {
+	var flags kafkaACLFlags
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the ACLs that match the flags", Args: session.NoArgs,
+		Example: "  skiff acl list --principal User:alice\n  skiff acl list --topic orders --resource-pattern-type match",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			filters, err := expandACLs(&flags, aclFlags{}, (*aclFlags).filters)
+			if err != nil {
+				return err
+			}
+			list := []listedACL{}
+			table := output.Rows{Head: []string{"id", "entry"}, Wide: []string{"id"}}
+			for _, filter := range filters {
+				resp, err := listACLs.RunAnywhere(s, cmd, &controllerv1.ListAclsRequest{Context: session.RequestContext("ListAcls"), Filter: filter}, session.ViaBroker.ListAcls)
+				if err != nil {
+					return err
+				}
+				for _, e := range resp.GetEntries() {
+					l := listedACL{ID: base64.RawURLEncoding.EncodeToString(e.GetId()), Entry: aclText(e)}
+					list = append(list, l)
+					table.Add(l.ID, l.Entry)
+				}
+			}
+			return output.Print(cmd.OutOrStdout(), s.Format, list, table)
+		},
+	}
+	flags.add(cmd.Flags())
+	return s.AsOfFlag(cmd)
+}
+
+func aclAdd(s *session.Session) *cobra.Command {
+	var flags kafkaACLFlags
+	dryRun := false
+	cmd := &cobra.Command{
+		Use: "add", Aliases: []string{"create"}, Short: "Add ACLs", Args: session.NoArgs,
+		Example: `  skiff acl add --allow-principal User:alice --producer --topic orders
+  skiff acl add --allow-principal User:bob --consumer --topic orders --group billing
+  skiff acl add --deny-principal User:bob --operation Read --topic hr- --resource-pattern-type prefixed`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			entries, err := expandACLs(&flags, aclFlags{}, (*aclFlags).entries)
+			if err != nil {
+				return err
+			}
+			for _, name := range slices.Concat(flags.allow, flags.deny, []string{flags.principal}) {
+				session.WarnOfPrincipalType(cmd.ErrOrStderr(), name)
+			}
+			return s.MutateSecurity(cmd, dryRun, "add ACLs", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
+				resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: session.RequestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
+				out := session.Outcome{DryRun: resp.GetDryRun()}
+				if quorum, ok := c.(*client.Client); ok && err == nil { // a broker without an authorizer rejects the request itself
+					out.Notes = enforcementNotes(ctx, s, quorum)
+				}
+				for i, r := range resp.GetResults() {
+					out.Items = append(out.Items, session.Item(aclText(entries[i]), r.GetError()))
+				}
+				return out, err
+			})
+		},
+	}
+	flags.add(cmd.Flags())
+	cmd.Flags().Bool("force", false, "accepted for scripts that use kafka-acls.sh; this command never prompts")
+	return session.DryRunFlag(cmd, &dryRun)
+}
+
+// enforcementNotes names the brokers that ignore ACLs. If the quorum has no report from a broker, the note is general.
+func enforcementNotes(ctx context.Context, s *session.Session, c *client.Client) []string {
+	unknown := []string{"note: ACLs are enforced only by brokers that set authorizer.class.name"}
+	ctx, cancel := inspect.WithCatchUpTimeout(ctx, s.Timeout)
+	defer cancel()
+	status, err := c.ActiveStatus(ctx)
+	if err != nil {
+		return unknown
+	}
+	reports, err := c.ListHealth(ctx, status.GetActiveController())
+	var open []int32
+	for _, r := range reports {
+		if !r.GetHealth().GetHasAuthorizer() {
+			open = append(open, r.GetBrokerId())
+		}
+	}
+	switch {
+	case len(open) > 0:
+		return []string{fmt.Sprintf("note: brokers [%s] do not enforce ACLs, because they do not set authorizer.class.name", session.IDs(open))}
+	case err != nil || len(reports) < len(status.GetObservers()):
+		return unknown
+	}
+	return nil
+}
+
+func aclRemove(s *session.Session) *cobra.Command {
+	var flags kafkaACLFlags
+	dryRun := false
+	cmd := &cobra.Command{
+		Use: "remove", Aliases: []string{"delete"}, Short: "Remove the ACLs that match the flags", Args: session.NoArgs,
+		Long: `Remove the ACLs that match the flags. To undo "skiff acl add", pass the same flags.
+
+As in Kafka, --allow-principal without --operation matches only the operation "all". To remove every
+ACL of a user, pass --principal.`,
+		Example: "  skiff acl remove --allow-principal User:alice --producer --topic orders\n  skiff acl remove --principal User:alice --dry-run",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			filters, err := flags.removals()
+			if err != nil {
+				return err
+			}
+			return s.MutateSecurity(cmd, dryRun, "remove ACLs", func(ctx context.Context, c session.SecurityClient) (session.Outcome, error) {
+				return removeACLs(ctx, c, filters, dryRun)
+			})
+		},
+	}
+	flags.add(cmd.Flags())
+	cmd.Flags().Bool("force", false, "accepted for scripts that use kafka-acls.sh; this command never prompts")
+	return session.DryRunFlag(cmd, &dryRun)
+}
+
+// removals returns the filters of the ACLs to remove.
+func (k *kafkaACLFlags) removals() ([]*controllerv1.AclFilter, error) {
+	return expandACLs(k, aclFlags{pattern: "literal", host: "*", operations: []string{"all"}}, func(a *aclFlags) ([]*controllerv1.AclFilter, error) {
+		if a.resource+a.name+a.pattern+a.principal+a.host+a.permission == "" && len(a.operations) == 0 {
+			return nil, exit.Usage("pass at least one filter, for example --principal User:alice", "no ACL filter was given")
+		}
+		return a.filters()
+	})
+}
+
+func removeACLs(ctx context.Context, c session.SecurityClient, filters []*controllerv1.AclFilter, dryRun bool) (session.Outcome, error) {
+	resp, err := c.DeleteAcls(ctx, &controllerv1.DeleteAclsRequest{Context: session.RequestContext("DeleteAcls"), Filters: filters, ValidateOnly: dryRun})
+	out := session.Outcome{DryRun: resp.GetDryRun()}
+	for _, r := range resp.GetResults() {
+		if r.GetError() != nil {
+			out.Items = append(out.Items, session.Item("filter", r.GetError()))
+		}
+		for _, e := range r.GetEntries() {
+			out.Items = append(out.Items, session.Item(aclText(e), nil))
+		}
+	}
+	return out, err
 }

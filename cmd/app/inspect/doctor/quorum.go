@@ -2,15 +2,18 @@ package doctor
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/inspect/finding"
 	"github.com/skiffmq/skiff/cmd/app/inspect/past"
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // Quorum is the status of all quorum nodes, with its diagnosis.
@@ -93,4 +96,98 @@ func (s Quorum) Verdict() past.Verdict {
 	v := past.VerdictOf(s.Problems[0])
 	v.Detail = human.Sentences(s.summary(), v.Detail)
 	return v
+}
+
+// Progress is the state of the quorum, with how far the brokers have applied its log.
+type Progress struct {
+	Quorum
+	// Sessions has one element for each registered broker. It is empty without an active controller.
+	Sessions []Session `json:"brokers"`
+}
+
+// Session is what the active controller has received from a broker.
+type Session struct {
+	ID int32 `json:"id"`
+	// HeardMs is the Unix time of the last heartbeat. It is 0 if this controller has had no heartbeat.
+	HeardMs int64 `json:"last_heartbeat_ms"`
+	// MetadataOffset is the last offset that the broker had applied then.
+	MetadataOffset int64 `json:"metadata_offset"`
+	// StaleMs is how long its heartbeats have shown outdated metadata.
+	StaleMs int64 `json:"stale_ms"`
+}
+
+// Session returns the session of a broker, or nil if the controller has had no heartbeat from it.
+func (p Progress) Session(id int32) *Session {
+	for _, s := range p.Sessions {
+		if s.ID == id && s.HeardMs > 0 {
+			return &s
+		}
+	}
+	return nil
+}
+
+// ReadProgress is like [ExamineQuorum], but waits only briefly for a node that hangs.
+func ReadProgress(ctx context.Context, c *inspect.Cluster) (Progress, error) {
+	status, err := diagnoseQuorum(ctx, c, min(inspect.HungAfter, c.Config().Timeout/5))
+	p := Progress{Quorum: status, Sessions: []Session{}}
+	known := status.Reference()
+	if err != nil || known == nil || !known.Active {
+		return p, err
+	}
+	resp, err := c.QuorumClient().QuorumObservers(ctx, known.Address)
+	if err != nil {
+		return p, fmt.Errorf("read the progress of the brokers from %s: %s", known.Name(), client.Reason(err))
+	}
+	for _, o := range resp.GetObservers() {
+		s := Session{ID: o.GetBrokerId(), HeardMs: max(o.GetHeardMs(), 0), MetadataOffset: max(o.GetNextMetadataOffset()-1, -1)}
+		if o.GetCaughtUpMs() > 0 {
+			s.StaleMs = o.GetHeardMs() - o.GetCaughtUpMs()
+		}
+		p.Sessions = append(p.Sessions, s)
+	}
+	return p, nil
+}
+
+// isLeaving reports whether a voter is being removed or replaced.
+func (s Quorum) isLeaving(v inspect.Voter) bool {
+	return slices.ContainsFunc(s.Changes, func(c inspect.MemberChange) bool { return c.Leaving && c.Directory == v.Directory })
+}
+
+// isJoining reports whether a node is on its way to become a voter.
+func isJoining(n inspect.Node) bool { return n.Role != "" && n.Role != "voter" }
+
+// changeProblems describes the changes in progress.
+func (s Quorum) changeProblems() (list []*Finding) {
+	for _, c := range s.Changes {
+		cause := fmt.Sprintf("node %d at %s is joining: %s", c.ID, c.Address, c.Waiting)
+		if c.Leaving {
+			cause = fmt.Sprintf("directory %s of node %d is leaving: %s", c.Directory, c.ID, c.Waiting)
+		}
+		list = append(list, finding.New(finding.NotReady, advice.Step{Fix: s.changeFix(c.ID)}, "%s", cause))
+	}
+	return list
+}
+
+// changeFix returns the next step for the change of a node id. A change never ends while its learner is missing.
+func (s Quorum) changeFix(id int32) string {
+	responds := func(c inspect.MemberChange) bool {
+		return slices.ContainsFunc(s.Nodes, func(n inspect.Node) bool { return n.Directory == c.Directory })
+	}
+	missing, repeat, cancel := "", "skiff quorum add", fmt.Sprintf("; to cancel the change, run `skiff quorum remove %d`", id)
+	for _, c := range s.Changes {
+		switch {
+		case c.ID != id:
+		case c.Leaving && c.Role == "voter":
+			repeat, cancel = "skiff quorum replace", ""
+			if responds(c) {
+				cancel = fmt.Sprintf("; to keep the old node, run `skiff quorum replace %d@%s`", id, c.Address)
+			}
+		case !c.Leaving && c.Role == "learner" && !responds(c):
+			missing = c.Address
+		}
+	}
+	if missing == "" {
+		return "the change continues by itself; if it makes no progress, correct what it is waiting for"
+	}
+	return fmt.Sprintf("start node %d at %s; if its directory is empty again, run `%s %d@%s`%s", id, missing, repeat, id, missing, cancel)
 }

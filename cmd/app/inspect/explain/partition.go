@@ -3,9 +3,14 @@ package explain
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/controller"
 )
 
 // noLeader is the leader id of a leaderless partition.
@@ -123,4 +128,156 @@ func alive(img *fsm.Image, p fsm.Partition) []int32 {
 		}
 	}
 	return list
+}
+
+// Election describes what a leaderless partition waits for.
+type Election struct {
+	// Brokers are the awaited brokers, in replica order.
+	Brokers []int32
+	// Logs describes the log of each available replica that has reported, longest first.
+	Logs []string
+	// GiveUp says how to elect a leader without the awaited brokers. It is empty if no replica is available.
+	GiveUp string
+	// Wait says when the controller elects a leader by itself, or is empty. If Complete is true, that loses no record.
+	Wait     string
+	Complete bool
+}
+
+// PendingElection describes a partition that has no leader and does not await inventories. name is, for example,
+// "orders-0".
+func PendingElection(f Facts, name string, number int32, p fsm.Partition) Election {
+	var el Election
+	live, available := f.leaderless(number), alive(f.Image, p)
+	for _, id := range p.Replicas {
+		needed := slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR, live.GetAwaitedBrokers()), id)
+		if needed && !slices.Contains(available, id) {
+			el.Brokers = append(el.Brokers, id)
+		}
+	}
+	for _, log := range live.GetLogs() {
+		text := fmt.Sprintf("the log on broker %d is empty", log.GetBrokerId())
+		if log.GetLogEndOffset() > 0 {
+			text = fmt.Sprintf("the log on broker %d ends at offset %d, in leader epoch %d", log.GetBrokerId(), log.GetLogEndOffset(), log.GetLastLeaderEpoch())
+		}
+		el.Logs = append(el.Logs, text)
+	}
+	if len(available) > 0 {
+		el.GiveUp = fmt.Sprintf("elect the longest log of brokers %v, and lose the records that it lacks: skiff elect --unclean %s", available, name)
+	}
+	if live != nil && live.ElectionInMs != nil {
+		left, winner := (time.Duration(live.GetElectionInMs()) * time.Millisecond).Round(time.Second), "the most complete available log"
+		if el.Complete = live.GetHasCompleteLog(); el.Complete {
+			winner = "a replica that has every committed record on disk"
+		}
+		el.Wait = fmt.Sprintf("wait %s: the controller then elects %s", left, winner)
+	}
+	return el
+}
+
+// leaderless returns the controller's view of a leaderless partition, or nil.
+func (f Facts) leaderless(number int32) *controllerv1.LeaderlessPartition {
+	for _, p := range f.Live.GetLeaderless() {
+		if p.GetPartitionId() == number {
+			return p
+		}
+	}
+	return nil
+}
+
+// leaderless lists the replicas that could lead, why each is unavailable, and what an unclean election would choose from.
+func (e *Explanation) leaderless(f Facts, number int32, p fsm.Partition) {
+	el := PendingElection(f, e.Subject, number, p)
+	if el.Complete {
+		e.because("it has no leader: all in-sync replicas failed, and the controller gives brokers %v some time to return", el.Brokers)
+		e.needs("%s", el.Wait)
+		return
+	}
+	if complete := slices.Concat(p.ISR, p.ELR); len(complete) > 0 {
+		e.because("it has no leader: only replicas %v can lead without losing records, and none of them is available", complete)
+	} else {
+		e.because("it has no leader: the last in-sync replicas %v restarted and may have lost unflushed records, so all their logs must be compared", p.LastKnownELR)
+	}
+	for _, log := range el.Logs {
+		e.because("%s", log)
+	}
+	for _, id := range el.Brokers {
+		e.needs("broker %d must come back: %s", id, f.OfReplica(p, id).Recorded)
+	}
+	if el.GiveUp != "" {
+		e.needs("or %s", el.GiveUp)
+	}
+	if el.Wait != "" {
+		e.needs("or %s", el.Wait)
+	}
+}
+
+// Waits lists what a partition's reassignment is waiting for. The list is empty if no reassignment is running.
+func Waits(f Facts, p fsm.Partition) []string {
+	waits := []string{}
+	if !moving(p) {
+		return waits
+	}
+	if p.Leader == noLeader {
+		waits = append(waits, "a leader to copy from")
+	}
+	for _, id := range awaited(p) {
+		waits = append(waits, fmt.Sprintf("replica %d: %s", id, f.OfReplica(p, id).Recorded))
+	}
+	if p.Recovering {
+		waits = append(waits, "the leader to recover from an unclean election")
+	}
+	return waits
+}
+
+const copying = "it is copying from leader %d, or waiting for its turn"
+
+// Copying is the element of [Waits] for a new replica without a fault.
+func Copying(replica, leader int32) string {
+	return fmt.Sprintf("replica %d: "+copying, replica, leader)
+}
+
+func moving(p fsm.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }
+
+// awaited returns the replicas that a reassignment waits for. These are the added replicas. They are all target
+// replicas if the replication factor shrinks, or if the added ones are in sync but fewer than min.insync.replicas. The
+// controller applies the same rule.
+func awaited(p fsm.Partition) []int32 {
+	inSync := func(id int32) bool { return slices.Contains(p.ISR, id) }
+	added := slices.DeleteFunc(slices.Clone(p.Adding), inSync)
+	if !moving(p) || len(added) > 0 && len(p.Adding) >= len(p.Removing) {
+		return added
+	}
+	return slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return inSync(id) || slices.Contains(p.Removing, id) })
+}
+
+// reassigned explains a running reassignment.
+func (e *Explanation) reassigned(f Facts, p fsm.Partition) {
+	if !moving(p) {
+		return
+	}
+	e.because("its replicas are being reassigned: adding %v, removing %v", p.Adding, p.Removing)
+	for _, event := range slices.Backward(f.Events) {
+		code := event.GetReason().GetCode()
+		chosen := strings.HasPrefix(code, controller.BalanceReasonPrefix)
+		if !slices.ContainsFunc(event.GetChanges(), func(c *quorumv1.HistoryChange) bool { return c.GetSubject() == e.Subject }) {
+			continue
+		}
+		if chosen {
+			e.because("the balancer moves it, because %s", Reason(event))
+		}
+		if chosen || code == "reassignment_started" {
+			break
+		}
+	}
+	for _, wait := range Waits(f, p) {
+		e.because("the reassignment waits for %s", wait)
+	}
+	for _, id := range awaited(p) {
+		if f.Running(id) {
+			e.needs("replica %d must catch up and join the ISR; this happens automatically", id)
+		} else {
+			e.needs("broker %d must come back so that replica %d can catch up; see skiff explain broker %d", id, id, id)
+		}
+	}
+	e.needs("or return to the original replicas: skiff reassign cancel %s", e.Subject)
 }

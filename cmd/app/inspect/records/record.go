@@ -2,11 +2,13 @@ package records
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"unicode/utf8"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/cmd/app/inspect/schema"
 )
 
@@ -59,4 +61,67 @@ func (b *Bytes) UnmarshalJSON(data []byte) error {
 		return errors.New(`a key or value must be null, a UTF-8 string or {"base64": "..."}`)
 	}
 	return nil
+}
+
+// Excerpt is a record whose large parts are cut.
+type Excerpt struct {
+	Record
+	// KeyBytes, ValueBytes and HeaderCount describe the whole record.
+	KeyBytes    int `json:"key_bytes"`
+	ValueBytes  int `json:"value_bytes"`
+	HeaderCount int `json:"header_count"`
+	// Truncated is set if any part was cut.
+	Truncated bool `json:"truncated"`
+	// Unreadable says why the record batch at Offset was skipped. The excerpt has no key and no value then.
+	Unreadable string `json:"unreadable,omitempty"`
+}
+
+// Cut limits the parts of an excerpt.
+type Cut struct {
+	// Bytes applies to the key and to the value.
+	Bytes int
+	// HeaderBytes applies to each key and value of the first Headers headers.
+	Headers, HeaderBytes int
+}
+
+// excerpt copies a record, which is valid only during the visit of its batch.
+func (c Cut) excerpt(topic string, partition int32, r recordbatch.Record) Excerpt {
+	e := Excerpt{KeyBytes: len(r.Key), ValueBytes: len(r.Value), HeaderCount: len(r.Headers), Truncated: len(r.Headers) > c.Headers}
+	head := func(b []byte, n int) Bytes {
+		if len(b) <= n {
+			return bytes.Clone(b)
+		}
+		e.Truncated = true
+		return bytes.Clone(Head(b, n))
+	}
+	record := Record{Topic: topic, Partition: partition, Offset: r.Offset, TimestampMs: r.TimestampMs, Headers: []Header{}}
+	record.Key, record.Value = head(r.Key, c.Bytes), head(r.Value, c.Bytes)
+	for _, h := range r.Headers[:min(len(r.Headers), c.Headers)] {
+		record.Headers = append(record.Headers, Header{head(h.Key, c.HeaderBytes), head(h.Value, c.HeaderBytes)})
+	}
+	e.Record = record
+	return e
+}
+
+// Head returns at most the first n bytes. It does not split a character, so that text stays text.
+func Head(b []byte, n int) []byte {
+	if len(b) <= n {
+		return b
+	}
+	for end := n; end > 0 && end > n-utf8.UTFMax; end-- {
+		if utf8.RuneStart(b[end]) {
+			return b[:end]
+		}
+	}
+	return b[:n]
+}
+
+// Decode decodes the key and the value, unless they were cut. The results contain their errors.
+func (e *Excerpt) Decode(ctx context.Context, registry *schema.Registry, limit int) {
+	if len(e.Key) == e.KeyBytes {
+		e.KeyDecoded, _ = registry.Decode(ctx, e.Key, limit)
+	}
+	if len(e.Value) == e.ValueBytes {
+		e.ValueDecoded, _ = registry.Decode(ctx, e.Value, limit)
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 )
 
@@ -358,4 +359,15 @@ func ProblemsFirst(a, b Summary) int {
 func (g Group) reads(topic string) bool {
 	_, found := slices.BinarySearchFunc(g.Offsets, topic, func(o Offset, topic string) int { return strings.Compare(o.Topic, topic) })
 	return found
+}
+
+// Command returns a command for the group, such as "skiff group describe billing --watch".
+func (g Group) Command(verb, flags string) advice.Args { return advice.Command(verb, g.Group, flags) }
+
+func partitionNames(list []*Offset) string {
+	names := make([]string, len(list))
+	for i, o := range list {
+		names[i] = o.Name()
+	}
+	return human.List(names)
 }

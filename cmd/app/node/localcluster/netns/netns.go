@@ -1,3 +1,16 @@
+// Package netns runs the nodes of a local cluster in separate network namespaces, joined by a bridge, and injects network faults
+// between them (docs/internals/design/tools.md#real-faults).
+//
+// A node has the address 10.213.N.ID, where N is the network number and ID is the node id. The host is 10.213.N.254. Faults also
+// affect established connections:
+//
+//   - [Network.Unplug] takes a node's link down, which disconnects it from all other nodes and from the host.
+//   - [Network.Drop] silently drops all packets from one node to another, TCP acknowledgements included. The opposite direction
+//     still works. It does so with a static ARP entry for an unused MAC address.
+//   - [Network.Heal] and [Network.Pass] remove these faults.
+//
+// The package needs Linux, root and the ip command; [Possible] checks for them. Namespaces outlive the process that created them.
+// Call [Network.Remove] when done. After a crash, [Network.Recreate] removes the leftovers.
 package netns
 
 import (
@@ -210,4 +223,53 @@ func command(name string, args ...string) error {
 		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, bytes.TrimSpace(out))
 	}
 	return nil
+}
+
+// Host stands for the machine itself, with its clients, as the receiver in Drop and Pass.
+const Host = "the host"
+
+// Unplug takes the link of a node down.
+func (n Network) Unplug(node string) error { return ip("link set " + n.link(node) + " down") }
+
+// Plug brings the link of a node up again.
+func (n Network) Plug(node string) error { return ip("link set " + n.link(node) + " up") }
+
+// Drop silently drops all packets from one node to another.
+func (n Network) Drop(from, to string) error {
+	address, err := n.addressOf(to)
+	if err != nil {
+		return err
+	}
+	return ip("-n " + n.namespace(from) + " neigh replace " + address + " lladdr " + unusedMAC + " dev eth0 nud permanent")
+}
+
+// Pass undoes Drop. It does nothing if packets are not being dropped.
+func (n Network) Pass(from, to string) error {
+	address, err := n.addressOf(to)
+	if err != nil {
+		return err
+	}
+	return ip("-n " + n.namespace(from) + " neigh flush to " + address + " dev eth0 nud all")
+}
+
+// Heal removes all faults of a node, in both directions.
+func (n Network) Heal(node string) error {
+	errs := []error{n.Plug(node), n.Pass(node, Host)}
+	for _, other := range n.nodes {
+		if other.Name != node {
+			errs = append(errs, n.Pass(node, other.Name), n.Pass(other.Name, node))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (n Network) addressOf(node string) (string, error) {
+	if node == Host {
+		return n.Address(hostID), nil
+	}
+	i := slices.IndexFunc(n.nodes, func(m Node) bool { return m.Name == node })
+	if i < 0 {
+		return "", fmt.Errorf("unknown node %s", node)
+	}
+	return n.Address(n.nodes[i].ID), nil
 }
