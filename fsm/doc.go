@@ -35,7 +35,7 @@
 //   - image.go, slot.go, topic_map.go, index.go: the data structures.
 //   - delta*.go, diff*.go: differences between images.
 //   - snapshot_*.go: the snapshot format.
-//   - lineage_start.go, repair.go: what a restore does to an image.
+//   - lineage.go, repair.go: what a restore does to an image.
 //
 // # An example log
 //

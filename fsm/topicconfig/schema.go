@@ -1,3 +1,13 @@
+// Package topicconfig defines the dynamic configs of topics, groups and brokers, and resolves their effective values. It is pure.
+//
+// The controller uses it to validate configs, and brokers use it to look them up, so both agree on every default.
+//
+// The order of precedence is that of Kafka (KIP-226): topic config, dynamic broker config, dynamic cluster default,
+// static config of the process, built-in default. Below the topic level a key has its broker name, for example
+// log.retention.ms for retention.ms.
+//
+// Every topic config of Kafka is accepted. Key.NoEffect marks those that do nothing in Skiff. A value is rejected if
+// ignoring it would change what consumers see (docs/internals/design/metadata.md#topic-configs).
 package topicconfig
 
 import (
@@ -6,6 +16,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/agnivade/levenshtein"
 )
 
 // Names of the topic configs that other code refers to.
@@ -333,4 +345,24 @@ func parseBool(value string) (bool, error) {
 		return false, nil
 	}
 	return false, fmt.Errorf("%q is neither true nor false", value)
+}
+
+// maxTypo is the length of the longest name that gets a suggestion. It limits the cost of the edit distance (I20).
+const maxTypo = 64
+
+// nearest returns the topic config whose name is most similar to name, or "" if none is close.
+func nearest(name string) string { return nearestOf(schema, name) }
+
+// nearestOf is like nearest, but searches the given keys.
+func nearestOf(keys []Key, name string) string {
+	if len(name) > maxTypo {
+		return ""
+	}
+	best, bestDistance := "", len(name)/3+1
+	for _, k := range keys {
+		if d := levenshtein.ComputeDistance(name, k.Name); d < bestDistance {
+			best, bestDistance = k.Name, d
+		}
+	}
+	return best
 }
