@@ -12,6 +12,7 @@ import (
 // A command that makes its own client would ignore --command-config, and fail only on a secured cluster.
 func TestCommandsDialInOnePlace(t *testing.T) {
 	ownClient := regexp.MustCompile(`client\.New\(|grpc\.NewClient\(|kgo\.SeedBrokers\(`)
+	setsTLS := regexp.MustCompile(`\.QuorumTLS\(\)|( |voters\.)Init\(ctx, |bootstrapOptions\(`)
 	for _, path := range commandSources(t) {
 		data, err := os.ReadFile(path)
 		if err != nil {
@@ -20,8 +21,7 @@ func TestCommandsDialInOnePlace(t *testing.T) {
 		switch text := string(data); {
 		case ownClient.MatchString(text) != (path == "session/credentials.go"):
 			t.Errorf("%s: credentials.go must make all clients; use Session.DialQuorum or WithAdmin", path)
-		case strings.Contains(text, "bootstrap.Options") && !strings.Contains(text, ".QuorumTLS()") && !strings.Contains(text, "Init(ctx, s,") &&
-			!strings.Contains(text, "bootstrapOptions("):
+		case strings.Contains(text, "bootstrap.Options") && !setsTLS.MatchString(text):
 			t.Errorf("%s: set bootstrap.Options.TLS from Session.QuorumTLS", path)
 		}
 	}

@@ -108,8 +108,11 @@ func TestEmptyIsNotNull(t *testing.T) {
 	withTopicTool(t, 1, func(t *testing.T, k topicTool) {
 		k.CreateTopic("orders", 1, 1, nil)
 		k.run("null", "produce orders")
-		k.run("empty", "produce orders --key=")
-		k.prints("consume orders --key=", "empty")
+		k.run(":empty", "produce orders -K :")
+		if got := k.run("", "consume orders -o json"); !strings.Contains(got, `"key":null,"value":"null"`) ||
+			!strings.Contains(got, `"key":"","value":"empty"`) {
+			t.Errorf("a missing key and an empty one were written as %s", got)
+		}
 		k.run("k \n", "produce orders -f", `%k %v\n`)
 		if got := k.run("", "consume orders -k k -o json"); !strings.Contains(got, `"value":""`) {
 			t.Errorf("an empty value was written as %s", got)
