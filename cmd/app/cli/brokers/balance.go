@@ -78,13 +78,13 @@ replicas at a time; "skiff reassign list --wait" follows them.`,
 	}, &dryRun)
 }
 
-// printPlan prints value as JSON, or else the lines and a table of the plan.
+// printPlan prints value as JSON or YAML, or else the lines and a table of the plan.
 func printPlan(s *session.Session, cmd *cobra.Command, value any, plan inspect.BalancePlan, lines ...string) error {
 	table := output.Rows{Head: []string{"topic", "partition", "from", "to", "size", "because"}, Below: []string{"because"}}
 	for _, m := range plan.Moves {
 		table.Add(m.Topic, m.Partition, session.IDs(m.From), session.IDs(m.To), human.Bytes(m.Bytes), m.Reason)
 	}
-	if s.Format != output.JSON {
+	if s.Format.IsTable() {
 		if len(plan.Moves) < int(plan.NumMoves) {
 			lines = append(lines, fmt.Sprintf("the first %d moves:", len(plan.Moves)))
 		}

@@ -41,20 +41,17 @@ func topicAlter(s *session.Session) *cobra.Command {
 			if err := checkUnset(s, cmd, topic, removed); err != nil {
 				return err
 			}
-			if partitions != 0 && len(changes) > 0 {
-				if err := s.Validate(cmd, alterConfigs(s, topic, changes)); err != nil {
-					return err
-				}
+			grow, configure := addPartitions(args[0], partitions), alterConfigs(s, topic, changes)
+			switch {
+			case len(changes) == 0:
+				return s.Mutate(cmd, dryRun, grow)
+			case partitions == 0:
+				return s.Mutate(cmd, dryRun, configure)
 			}
-			if partitions != 0 {
-				if err := s.Mutate(cmd, dryRun, addPartitions(args[0], partitions)); err != nil {
-					return err
-				}
+			if err := s.Validate(cmd, configure); err != nil {
+				return err
 			}
-			if len(changes) == 0 {
-				return nil
-			}
-			return s.Mutate(cmd, dryRun, alterConfigs(s, topic, changes))
+			return s.Mutate(cmd, dryRun, grow, configure)
 		},
 	}
 	cmd.Flags().Int32Var(&partitions, "partitions", 0, "new total number of partitions; it can only grow")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
@@ -47,20 +48,31 @@ func Item(name string, err *controllerv1.Error) ItemOutcome {
 	return ItemOutcome{Item: name, Done: err == nil, Error: err.GetMessage(), Fix: advice.ForCode(err.GetCode()), Code: err.GetCode()}
 }
 
-// Mutate sends a mutation, or its dry run, and prints the result.
-func (s *Session) Mutate(cmd *cobra.Command, dryRun bool, what Mutation) error {
-	if dryRun {
-		what.SendViaBroker = nil
+// Mutate sends mutations, or their dry runs, in order until one fails. It prints their results as one value.
+func (s *Session) Mutate(cmd *cobra.Command, dryRun bool, steps ...Mutation) error {
+	all, verb := Outcome{DryRun: &controllerv1.DryRun{}}, ""
+	for i, what := range steps {
+		if dryRun {
+			what.SendViaBroker = nil
+		}
+		out, err := s.send(cmd, what, dryRun)
+		if err != nil && i == 0 {
+			return err
+		} else if err != nil {
+			return cmp.Or(s.printOutcome(cmd, dryRun, verb, all), err)
+		}
+		all.Items, all.Notes = append(all.Items, out.Items...), append(all.Notes, out.Notes...)
+		proto.Merge(all.DryRun, out.DryRun)
+		if verb = what.Verb; out.Failed(verb) != nil {
+			break
+		}
 	}
-	out, err := s.send(cmd, what, dryRun)
-	if err != nil {
-		return err
-	}
-	return s.printOutcome(cmd, dryRun, what.Verb, out)
+	return s.printOutcome(cmd, dryRun, verb, all)
 }
 
 // printOutcome prints the result of a mutation, and returns an error if an item was rejected.
 func (s *Session) printOutcome(cmd *cobra.Command, dryRun bool, verb string, out Outcome) (err error) {
+	out.Items = append([]ItemOutcome{}, out.Items...) // JSON must have a list, and not null
 	for _, note := range out.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"regexp"
 	"strings"
 
 	"gopkg.in/yaml.v3"
@@ -91,12 +92,15 @@ func printYAML(w io.Writer, value any) error {
 	return err
 }
 
-// blockStyle replaces JSON's braces and quotes with YAML's block style.
+// yaml11Scalar matches the words that YAML 1.1 reads as booleans and as numbers in base 60. Python's parser does that.
+var yaml11Scalar = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|[-+]?\d[\d_]*(:[0-5]?\d)+(\.\d*)?)$`)
+
+// blockStyle replaces JSON's braces and quotes with YAML's block style. Escapes and ambiguous words keep their quotes.
 func blockStyle(n *yaml.Node) {
 	if len(n.Content) > 0 {
 		n.Style &^= yaml.FlowStyle
 	}
-	if n.Kind == yaml.ScalarNode && human.Printable(n.Value) == n.Value { // escapes need their quotes
+	if n.Kind == yaml.ScalarNode && human.Printable(n.Value) == n.Value && !yaml11Scalar.MatchString(n.Value) {
 		n.Style = 0
 	}
 	for _, child := range n.Content {
