@@ -14,9 +14,9 @@ import (
 // dryRun holds the fields of `--dry-run -o json` that the tests use.
 type dryRun struct {
 	MetadataOffset int64 `json:"metadata_offset"`
-	Records        []struct{ Record string }
+	Records        []json.RawMessage
 	Partitions     []struct {
-		Partition int32
+		Partition int32 `json:"partition_id"`
 		After     struct{ Replicas []int32 }
 	}
 }

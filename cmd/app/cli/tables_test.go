@@ -51,7 +51,7 @@ var sampleColumns = map[string]string{
 	"leaderless partitions":                                                    "what, kind, snapshot_restore:",
 	"PreparingRebalance":                                                       "group:state",
 	"CompleteCommit":                                                           "txn:state",
-	"shutting down":                                                            "broker:state, broker_wait:state, ready:state",
+	"shutting down":                                                            "broker:state, broker_wait:state, snapshot_inspect:state, ready:state",
 	"unreachable":                                                              "state",
 	"10.244.113.27":                                                            "host",
 	"SCRAM-SHA-512":                                                            "mechanism",

@@ -31,19 +31,6 @@ type StrayTopic struct {
 	Since    string `json:"since"`
 }
 
-// undeleted is what undelete prints.
-type undeleted struct {
-	ID             string   `json:"topic_id"`
-	Name           string   `json:"name"`
-	Partitions     int32    `json:"partitions"`
-	Empty          []int32  `json:"empty_partitions"`
-	DroppedConfigs []string `json:"dropped_configs"`
-	// Factor is the original replication factor, or 0 if unknown. Thin lists the partitions with fewer replicas.
-	Factor int32   `json:"replication_factor"`
-	Thin   []int32 `json:"thin_partitions"`
-	DryRun bool    `json:"dry_run"`
-}
-
 // undeleting holds the flags of `skiff topic undelete`.
 type undeleting struct {
 	session      *session.Session
@@ -148,7 +135,7 @@ func OmittedStrays(resp *controllerv1.ListStraysResponse) []string {
 
 // SummariseStray returns the totals of a stray topic.
 func SummariseStray(t *controllerv1.StrayTopic) StrayTopic {
-	s := StrayTopic{ID: rawIDText(t.GetTopicId()), Name: t.GetName(), Partitions: t.GetNumPartitions(), Known: t.GetKnownPartitions(), Replicas: len(t.GetReplicas())}
+	s := StrayTopic{ID: IDText(t.GetTopicId()), Name: t.GetName(), Partitions: t.GetNumPartitions(), Known: t.GetKnownPartitions(), Replicas: len(t.GetReplicas())}
 	held, since := map[int32]bool{}, int64(0)
 	for _, r := range t.GetReplicas() {
 		held[r.GetPartitionId()] = true
@@ -159,7 +146,8 @@ func SummariseStray(t *controllerv1.StrayTopic) StrayTopic {
 	return s
 }
 
-func rawIDText(raw []byte) string {
+// IDText formats an id of a response, or returns "" if it is invalid.
+func IDText(raw []byte) string {
 	id, err := fsm.UUIDFromBytes(raw)
 	if err != nil {
 		return ""
@@ -183,35 +171,31 @@ func (u *undeleting) undelete(ctx context.Context, cmd *cobra.Command, c *client
 	if refused := resp.GetError(); refused != nil {
 		return exit.Failed("skiff topic undelete --list", "undelete: %s", refused.GetMessage())
 	}
-	value := undeleted{
-		ID: rawIDText(resp.GetTopicId()), Name: resp.GetName(), Partitions: resp.GetNumPartitions(), DryRun: u.dryRun,
-		Empty: append([]int32{}, resp.GetEmptyPartitions()...), DroppedConfigs: append([]string{}, resp.GetDroppedConfigs()...),
-		Factor: resp.GetReplicationFactor(), Thin: append([]int32{}, resp.GetThinPartitions()...),
-	}
-	for _, warning := range value.warnings() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-	}
+	session.PrintWarnings(cmd.ErrOrStderr(), undeleteWarnings(resp))
 	if u.dryRun {
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 	}
 	table := output.Rows{Head: []string{"topic", "id", "partitions", "empty"}, Below: []string{"empty"}}
-	table.Add(value.Name, value.ID, value.Partitions, len(value.Empty))
-	return output.Print(cmd.OutOrStdout(), u.session.Format, value, table)
+	table.Add(resp.GetName(), IDText(resp.GetTopicId()), resp.GetNumPartitions(), len(resp.GetEmptyPartitions()))
+	return output.Print(cmd.OutOrStdout(), u.session.Format, output.Message(resp), table)
 }
 
-// warnings lists the parts of the topic that cannot be recovered.
-func (u undeleted) warnings() []string {
+// undeleteWarnings lists the parts of the topic that cannot be recovered.
+func undeleteWarnings(u *controllerv1.UndeleteTopicResponse) []string {
 	var text []string
-	if len(u.Empty) > 0 {
-		text = append(text, fmt.Sprintf("no broker has a replica of partitions %v; they start empty", u.Empty))
+	if len(u.GetEmptyPartitions()) > 0 {
+		text = append(text, fmt.Sprintf("no broker has a replica of partitions %v; they start empty",
+			u.GetEmptyPartitions()))
 	}
-	if len(u.Thin) > 0 {
+	if len(u.GetThinPartitions()) > 0 {
 		text = append(text, fmt.Sprintf("topic %s had %d replicas, but %d of its %d partitions now have fewer, because too few brokers are available; start more brokers, then run "+
 			"`skiff reassign plan --topic %s --replication-factor %d -o json > plan.json && skiff reassign apply plan.json`",
-			u.Name, u.Factor, len(u.Thin), u.Partitions, u.Name, u.Factor))
+			u.GetName(), u.GetReplicationFactor(), len(u.GetThinPartitions()),
+			u.GetNumPartitions(), u.GetName(), u.GetReplicationFactor()))
 	}
-	if len(u.DroppedConfigs) > 0 {
-		text = append(text, "these configs are no longer valid and were dropped: "+strings.Join(u.DroppedConfigs, ", "))
+	if len(u.GetDroppedConfigs()) > 0 {
+		text = append(text, "these configs are no longer valid and were dropped: "+
+			strings.Join(u.GetDroppedConfigs(), ", "))
 	}
 	return text
 }

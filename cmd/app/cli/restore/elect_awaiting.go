@@ -12,13 +12,6 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// electAwaitingResult is what elect --awaiting prints.
-type electAwaitingResult struct {
-	DryRun    bool               `json:"dry_run"`
-	Elections []recoveryElection `json:"elections"`
-	Refused   []string           `json:"refused"`
-}
-
 // ElectAwaiting elects leaders among the replicas that have reported so far.
 func ElectAwaiting(s *session.Session, cmd *cobra.Command, names []string, now, dryRun bool) error {
 	partitions, err := session.ParsePartitions(names)
@@ -39,26 +32,20 @@ func ElectAwaiting(s *session.Session, cmd *cobra.Command, names []string, now, 
 	if refused := resp.GetError(); refused != nil {
 		return exit.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
 	}
-	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
-	table := awaitingStatus{}.table()
-	for _, e := range resp.GetElections() {
-		election := electionOf(e)
-		value.Elections = append(value.Elections, election)
-		election.addTo(&table)
-	}
 	var refused session.FailedItems
 	for _, r := range resp.GetRefused() {
 		refused.Add(session.PartitionText(r.GetTopic(), r.GetPartitionId()), r.GetError().GetMessage())
-		value.Refused = append(value.Refused, session.PartitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
 	}
 	if dryRun {
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
 	}
-	if err := output.Print(cmd.OutOrStdout(), s.Format, value, table); err != nil {
+	table := awaitingTable(nil, resp.GetElections())
+	if err := output.Print(cmd.OutOrStdout(), s.Format, output.Message(resp), table); err != nil {
 		return err
 	}
-	if len(value.Refused) > 0 {
-		return exit.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), refused.Text())
+	if len(resp.GetRefused()) > 0 {
+		return exit.Failed("`skiff quorum awaiting` shows the missing brokers",
+			"the election failed for %d partitions: %s", len(resp.GetRefused()), refused.Text())
 	}
 	return nil
 }

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/app/cli/data"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/exit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -21,193 +21,96 @@ import (
 // awaitingPoll is the polling interval of --wait.
 const awaitingPoll = 250 * time.Millisecond
 
-// replicaReport is the state of a replica's log, as reported by its broker.
-type replicaReport struct {
-	Broker          int32 `json:"broker"`
-	Present         bool  `json:"present"`
-	LastLeaderEpoch int32 `json:"last_leader_epoch"`
-	LogStartOffset  int64 `json:"log_start_offset"`
-	LogEndOffset    int64 `json:"log_end_offset"`
-	// Unreadable is set if the log exists, but the broker could not open it.
-	Unreadable bool `json:"unreadable"`
-}
-
-// awaitingPartition is a partition that has no leader until its replicas have reported.
-type awaitingPartition struct {
-	Topic      string          `json:"topic"`
-	Partition  int32           `json:"partition"`
-	Replicas   []int32         `json:"replicas"`
-	Missing    []int32         `json:"missing"`
-	Reports    []replicaReport `json:"reports"`
-	WouldElect int32           `json:"would_elect"`
-}
-
-// recoveryElection is an election that was held before all replicas had reported.
-type recoveryElection struct {
-	Topic        string          `json:"topic"`
-	Partition    int32           `json:"partition"`
-	Leader       int32           `json:"leader"`
-	LeaderEpoch  int32           `json:"leader_epoch"`
-	LogEndOffset int64           `json:"log_end_offset"`
-	Missing      []int32         `json:"missing"`
-	Late         []replicaReport `json:"late"`
-}
-
-// missingBroker is a broker that partitions are waiting for.
-type missingBroker struct {
-	Broker     int32 `json:"broker"`
-	Registered bool  `json:"registered"`
-	Partitions int32 `json:"partitions"`
-	// Fenced is set if the broker has the most complete log, but cannot lead. Held is set if an operator fenced it.
-	Fenced bool `json:"fenced"`
-	Held   bool `json:"held"`
-}
-
-// state describes why the broker blocks elections.
-func (b missingBroker) state() string {
+// missingText describes why the broker blocks elections.
+func missingText(b *controllerv1.MissingBroker) string {
 	switch {
-	case b.Held:
-		return fmt.Sprintf("has the newest records, but was fenced by an operator (run `skiff broker resume %d`)", b.Broker)
-	case b.Fenced:
+	case b.GetHeld():
+		return fmt.Sprintf("has the newest records, but was fenced by an operator (run `skiff broker resume %d`)",
+			b.GetBrokerId())
+	case b.GetFenced():
 		return "has the newest records, but is fenced"
-	case b.Registered:
+	case b.GetRegistered():
 		return "is registered, but has not reported its logs"
 	}
 	return "has not registered since the restore"
 }
 
-// awaitingStatus is the output of `skiff quorum awaiting`. Long lists are truncated, but the counts are exact.
-type awaitingStatus struct {
-	Lineage        string              `json:"lineage"`
-	Confirmed      bool                `json:"confirmed"`
-	Awaiting       int32               `json:"awaiting"`
-	WaitMs         int64               `json:"wait_ms"`
-	MissingBrokers []missingBroker     `json:"missing_brokers"`
-	Partitions     []awaitingPartition `json:"partitions"`
-	Elected        int32               `json:"elected_without_all_reports"`
-	Elections      []recoveryElection  `json:"elections"`
-}
-
-func reportsOf(list []*controllerv1.ReplicaReport) []replicaReport {
-	out := make([]replicaReport, 0, len(list))
-	for _, r := range list {
-		out = append(out, replicaReport{
-			Broker: r.GetBrokerId(), Present: r.GetPresent(), LastLeaderEpoch: r.GetLastLeaderEpoch(),
-			LogStartOffset: r.GetLogStartOffset(), LogEndOffset: r.GetLogEndOffset(), Unreadable: r.GetUnreadable(),
-		})
-	}
-	return out
-}
-
-func electionOf(e *controllerv1.RecoveryElection) recoveryElection {
-	return recoveryElection{
-		Topic: e.GetTopic(), Partition: e.GetPartitionId(), Leader: e.GetLeader(), LeaderEpoch: e.GetLeaderEpoch(),
-		LogEndOffset: e.GetLogEndOffset(), Missing: e.GetMissing(), Late: reportsOf(e.GetLate()),
-	}
-}
-
-func awaitingOf(r *controllerv1.ListAwaitingResponse) (awaitingStatus, error) {
-	lineage, err := fsm.LineageIDFromProto(r.GetLineage())
-	if err != nil {
-		return awaitingStatus{}, exit.Failed("", "invalid response from the quorum: %v", err)
-	}
-	s := awaitingStatus{
-		Lineage: lineage.String(), Confirmed: r.GetConfirmed(), WaitMs: r.GetWaitMs(), Awaiting: r.GetAwaiting(), Elected: r.GetRecoveryElections(),
-		MissingBrokers: []missingBroker{}, Partitions: []awaitingPartition{}, Elections: []recoveryElection{},
-	}
-	for _, b := range r.GetMissingBrokers() {
-		s.MissingBrokers = append(s.MissingBrokers, missingBroker{
-			Broker: b.GetBrokerId(), Registered: b.GetRegistered(), Partitions: b.GetPartitions(), Fenced: b.GetFenced(), Held: b.GetHeld(),
-		})
-	}
-	for _, p := range r.GetPartitions() {
-		s.Partitions = append(s.Partitions, awaitingPartition{
-			Topic: p.GetTopic(), Partition: p.GetPartitionId(), Replicas: p.GetReplicas(), Missing: p.GetMissing(),
-			Reports: reportsOf(p.GetReports()), WouldElect: p.GetWouldElect(),
-		})
-	}
-	for _, e := range r.GetElections() {
-		s.Elections = append(s.Elections, electionOf(e))
-	}
-	return s, nil
-}
-
-func (s awaitingStatus) table() output.Rows {
+func awaitingTable(waiting []*controllerv1.AwaitingPartition, elected []*controllerv1.RecoveryElection) output.Rows {
 	t := output.Rows{
 		Head:  []string{"partition", "state", "replicas", "missing", "leader", "log end", "at risk"},
 		Below: []string{"log end", "at risk"},
 	}
-	for _, p := range s.Partitions {
+	for _, p := range waiting {
 		leader := "none can be elected"
-		if p.WouldElect >= 0 {
-			leader = fmt.Sprintf("%d if elected now", p.WouldElect)
+		if p.GetWouldElect() >= 0 {
+			leader = fmt.Sprintf("%d if elected now", p.GetWouldElect())
 		}
-		t.Add(session.PartitionText(p.Topic, p.Partition), "awaiting", session.IDs(p.Replicas), session.IDs(p.Missing), leader, reportedEnds(p.Reports), unreadable(p.Reports))
+		t.Add(session.PartitionText(p.GetTopic(), p.GetPartitionId()), "awaiting",
+			session.IDs(p.GetReplicas()), session.IDs(p.GetMissing()), leader,
+			reportedEnds(p.GetReports()), unreadable(p.GetReports()))
 	}
-	for _, e := range s.Elections {
-		e.addTo(&t)
+	for _, e := range elected {
+		t.Add(session.PartitionText(e.GetTopic(), e.GetPartitionId()), "elected", "", session.IDs(e.GetMissing()),
+			e.GetLeader(), e.GetLogEndOffset(), possibleLoss(e))
 	}
 	return t
 }
 
-func (e recoveryElection) addTo(t *output.Rows) {
-	t.Add(session.PartitionText(e.Topic, e.Partition), "elected", "", session.IDs(e.Missing), e.Leader, e.LogEndOffset, e.possibleLoss())
-}
-
 // possibleLoss describes the records that the election may have lost.
-func (e recoveryElection) possibleLoss() string {
+func possibleLoss(e *controllerv1.RecoveryElection) string {
 	var words []string
-	silent := slices.Clone(e.Missing)
-	for _, r := range e.Late {
-		silent = slices.DeleteFunc(silent, func(id int32) bool { return id == r.Broker })
+	silent := slices.Clone(e.GetMissing())
+	for _, r := range e.GetLate() {
+		silent = slices.DeleteFunc(silent, func(id int32) bool { return id == r.GetBrokerId() })
 		switch {
-		case !r.Present || r.LogEndOffset <= e.LogEndOffset:
-			words = append(words, fmt.Sprintf("broker %d had no newer records", r.Broker))
+		case !r.GetPresent() || r.GetLogEndOffset() <= e.GetLogEndOffset():
+			words = append(words, fmt.Sprintf("broker %d had no newer records", r.GetBrokerId()))
 		default:
-			words = append(words, fmt.Sprintf("broker %d had offsets %d to %d", r.Broker, e.LogEndOffset, r.LogEndOffset-1))
+			words = append(words, fmt.Sprintf("broker %d had offsets %d to %d",
+				r.GetBrokerId(), e.GetLogEndOffset(), r.GetLogEndOffset()-1))
 		}
 	}
 	if len(silent) > 0 {
-		words = append(words, fmt.Sprintf("offsets from %d, if brokers %s have them", e.LogEndOffset, session.IDs(silent)))
+		words = append(words, fmt.Sprintf("offsets from %d, if brokers %s have them",
+			e.GetLogEndOffset(), session.IDs(silent)))
 	}
 	return strings.Join(words, "; ")
 }
 
 // unreadable lists the replicas that could not be opened.
-func unreadable(list []replicaReport) string {
+func unreadable(list []*controllerv1.ReplicaReport) string {
 	var words []string
 	for _, r := range list {
-		if r.Unreadable {
-			words = append(words, fmt.Sprintf("unreadable on broker %d", r.Broker))
+		if r.GetUnreadable() {
+			words = append(words, fmt.Sprintf("unreadable on broker %d", r.GetBrokerId()))
 		}
 	}
 	return strings.Join(words, "; ")
 }
 
 // reportedEnds formats the log end offsets by broker, for example "1:10 3:none".
-func reportedEnds(list []replicaReport) string {
+func reportedEnds(list []*controllerv1.ReplicaReport) string {
 	words := make([]string, 0, len(list))
 	for _, r := range list {
 		switch {
-		case r.Unreadable:
-			words = append(words, fmt.Sprintf("%d:unreadable", r.Broker))
-		case r.Present:
-			words = append(words, fmt.Sprintf("%d:%d", r.Broker, r.LogEndOffset))
+		case r.GetUnreadable():
+			words = append(words, fmt.Sprintf("%d:unreadable", r.GetBrokerId()))
+		case r.GetPresent():
+			words = append(words, fmt.Sprintf("%d:%d", r.GetBrokerId(), r.GetLogEndOffset()))
 		default:
-			words = append(words, fmt.Sprintf("%d:none", r.Broker))
+			words = append(words, fmt.Sprintf("%d:none", r.GetBrokerId()))
 		}
 	}
 	return strings.Join(words, " ")
 }
 
 // listAwaiting gets the waiting partitions from the active controller.
-func listAwaiting(ctx context.Context, c *client.Client) (awaitingStatus, *controllerv1.ListAwaitingResponse, error) {
+func listAwaiting(ctx context.Context, c *client.Client) (*controllerv1.ListAwaitingResponse, error) {
 	resp, err := c.ListAwaiting(ctx, &controllerv1.ListAwaitingRequest{})
 	if err != nil {
-		return awaitingStatus{}, nil, advice.QuorumError("awaiting", err)
+		return nil, advice.QuorumError("awaiting", err)
 	}
-	s, err := awaitingOf(resp)
-	return s, resp, err
+	return resp, nil
 }
 
 // AwaitingCommand returns `skiff quorum awaiting`.
@@ -234,12 +137,17 @@ have lost.`,
 			if err != nil {
 				return err
 			}
-			if err := output.Print(cmd.OutOrStdout(), s.Format, status, status.table()); err != nil {
+			table := awaitingTable(status.GetPartitions(), status.GetElections())
+			if err := output.Print(cmd.OutOrStdout(), s.Format, output.Message(status), table); err != nil {
 				return err
 			}
-			fmt.Fprintln(cmd.ErrOrStderr(), status.summary())
-			if wait && status.Awaiting > 0 {
-				return &exit.Error{Code: exit.CodeUnhealthy, Cause: fmt.Sprintf("%d partitions are still waiting for brokers", status.Awaiting), Fix: "start the missing brokers, or elect without them: skiff elect --awaiting"}
+			fmt.Fprintln(cmd.ErrOrStderr(), awaitingSummary(status))
+			if wait && status.GetAwaiting() > 0 {
+				return &exit.Error{
+					Code:  exit.CodeUnhealthy,
+					Cause: fmt.Sprintf("%d partitions are still waiting for brokers", status.GetAwaiting()),
+					Fix:   "start the missing brokers, or elect without them: skiff elect --awaiting",
+				}
 			}
 			return nil
 		},
@@ -249,25 +157,27 @@ have lost.`,
 }
 
 // awaitReports returns the current status. If wait is set, it polls until no partition is waiting or ctx is done.
-func awaitReports(ctx context.Context, c *client.Client, wait bool, progress *output.Progress) (awaitingStatus, error) {
+func awaitReports(
+	ctx context.Context, c *client.Client, wait bool, progress *output.Progress,
+) (*controllerv1.ListAwaitingResponse, error) {
 	defer progress.Clear()
 	task := output.Task{Name: "electing leaders", Unit: "partitions"}
 	ticker := time.NewTicker(awaitingPoll)
 	defer ticker.Stop()
-	var last *awaitingStatus
+	var last *controllerv1.ListAwaitingResponse
 	for {
-		status, _, err := listAwaiting(ctx, c)
+		status, err := listAwaiting(ctx, c)
 		switch {
 		case err != nil && last != nil && ctx.Err() != nil:
-			return *last, nil
+			return last, nil
 		case err != nil:
-			return awaitingStatus{}, err
-		case !wait || status.Awaiting == 0:
+			return nil, err
+		case !wait || status.GetAwaiting() == 0:
 			return status, nil
 		}
-		last = &status
-		task.Total = max(task.Total, int64(status.Awaiting))
-		task.Done = task.Total - int64(status.Awaiting)
+		last = status
+		task.Total = max(task.Total, int64(status.GetAwaiting()))
+		task.Done = task.Total - int64(status.GetAwaiting())
 		progress.Update(task)
 		select {
 		case <-ctx.Done():
@@ -277,18 +187,20 @@ func awaitReports(ctx context.Context, c *client.Client, wait bool, progress *ou
 	}
 }
 
-// summary returns the totals, followed by one line per missing broker.
-func (s awaitingStatus) summary() string {
-	line := fmt.Sprintf("lineage %s, %s: %d partitions are waiting for brokers, %d elected a leader without all replicas", s.Lineage, confirmedText(s.Confirmed), s.Awaiting, s.Elected)
-	for _, b := range s.MissingBrokers {
-		line += fmt.Sprintf("\nbroker %d %s: %d partitions wait for it", b.Broker, b.state(), b.Partitions)
+// awaitingSummary returns the totals, followed by one line per missing broker.
+func awaitingSummary(s *controllerv1.ListAwaitingResponse) string {
+	line := fmt.Sprintf("lineage %s, %s: %d partitions are waiting for brokers, %d elected a leader without all replicas",
+		lineageText(s), confirmedText(s.GetConfirmed()), s.GetAwaiting(), s.GetRecoveryElections())
+	for _, b := range s.GetMissingBrokers() {
+		line += fmt.Sprintf("\nbroker %d %s: %d partitions wait for it",
+			b.GetBrokerId(), missingText(b), b.GetPartitions())
 	}
-	if s.Awaiting == 0 {
+	if s.GetAwaiting() == 0 {
 		return line
 	}
 	line += "\nto elect leaders without the missing brokers, run `skiff elect --awaiting`"
-	if s.WaitMs > 0 {
-		line += fmt.Sprintf(" in %s, or add --now", (time.Duration(s.WaitMs) * time.Millisecond).Round(time.Second))
+	if s.GetWaitMs() > 0 {
+		line += fmt.Sprintf(" in %s, or add --now", (time.Duration(s.GetWaitMs()) * time.Millisecond).Round(time.Second))
 	}
 	return line
 }
@@ -298,4 +210,9 @@ func confirmedText(confirmed bool) string {
 		return "confirmed"
 	}
 	return "not confirmed"
+}
+
+func lineageText(s *controllerv1.ListAwaitingResponse) string {
+	lineage := s.GetLineage()
+	return fmt.Sprintf("%d/%s", lineage.GetNumber(), data.IDText(lineage.GetUuid()))
 }

@@ -56,12 +56,12 @@ func confirmRestore(s *session.Session, cmd *cobra.Command, dryRun, yes bool) er
 		return err
 	}
 	defer c.Close()
-	status, listed, err := listAwaiting(ctx, c)
+	status, err := listAwaiting(ctx, c)
 	if err != nil {
 		return err
 	}
 	deletions, strays := []string{}, []string{}
-	if !status.Confirmed {
+	if !status.GetConfirmed() {
 		held, err := c.ListStrays(ctx, &controllerv1.ListStraysRequest{Context: session.RequestContext("ListStrays")})
 		if err != nil {
 			return advice.QuorumError("list strays", err)
@@ -81,14 +81,17 @@ func confirmRestore(s *session.Session, cmd *cobra.Command, dryRun, yes bool) er
 		ctx, cancel = s.WithTimeout(cmd) // the prompt may have used up the time
 		defer cancel()
 	}
-	resp, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: listed.GetLineage(), ValidateOnly: dryRun})
+	resp, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: status.GetLineage(), ValidateOnly: dryRun})
 	if err != nil {
 		return advice.QuorumError("confirm", err)
 	}
 	if refused := resp.GetError(); refused != nil {
 		return exit.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())
 	}
-	value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !resp.GetAlready(), DryRun: dryRun, Awaiting: resp.GetAwaiting(), Elected: status.Elected, Irreversible: deletions}
+	value := confirmResult{
+		Lineage: lineageText(status), Changed: !dryRun && !resp.GetAlready(), DryRun: dryRun,
+		Awaiting: resp.GetAwaiting(), Elected: status.GetRecoveryElections(), Irreversible: deletions,
+	}
 	table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}
 	table.Add(value.Lineage, value.Changed, value.Awaiting, value.Elected)
 	reportInternalTopic(cmd.ErrOrStderr(), resp.GetUndeleted(), "committed offsets")
@@ -128,10 +131,12 @@ func strayRecords(held *controllerv1.ListStraysResponse) (lines []string) {
 }
 
 // lateRecords names the replicas that truncate after the confirmation, because a leader was elected without them.
-func lateRecords(status awaitingStatus) (lines []string) {
-	for _, e := range status.Elections {
-		if len(e.Late) < len(e.Missing) || slices.ContainsFunc(e.Late, func(r replicaReport) bool { return r.LogEndOffset > e.LogEndOffset }) {
-			lines = append(lines, session.PartitionText(e.Topic, e.Partition)+" gives up the records that its leader lacks: "+e.possibleLoss())
+func lateRecords(status *controllerv1.ListAwaitingResponse) (lines []string) {
+	for _, e := range status.GetElections() {
+		longer := func(r *controllerv1.ReplicaReport) bool { return r.GetLogEndOffset() > e.GetLogEndOffset() }
+		if len(e.GetLate()) < len(e.GetMissing()) || slices.ContainsFunc(e.GetLate(), longer) {
+			lines = append(lines, session.PartitionText(e.GetTopic(), e.GetPartitionId())+
+				" gives up the records that its leader lacks: "+possibleLoss(e))
 		}
 	}
 	return lines

@@ -9,12 +9,14 @@ import (
 )
 
 func TestConfirmNamesOnlyElectionsThatMayLoseRecords(t *testing.T) {
-	election := func(partition int32, late ...replicaReport) recoveryElection {
-		return recoveryElection{Topic: "t", Partition: partition, LogEndOffset: 10, Missing: []int32{2}, Late: late}
+	election := func(partition int32, late ...*controllerv1.ReplicaReport) *controllerv1.RecoveryElection {
+		return &controllerv1.RecoveryElection{
+			Topic: "t", PartitionId: partition, LogEndOffset: 10, Missing: []int32{2}, Late: late,
+		}
 	}
-	got := lateRecords(awaitingStatus{Elections: []recoveryElection{
-		election(0, replicaReport{Broker: 2, Present: true, LogEndOffset: 10}),
-		election(1, replicaReport{Broker: 2, Present: true, LogEndOffset: 15}),
+	got := lateRecords(&controllerv1.ListAwaitingResponse{Elections: []*controllerv1.RecoveryElection{
+		election(0, &controllerv1.ReplicaReport{BrokerId: 2, Present: true, LogEndOffset: 10}),
+		election(1, &controllerv1.ReplicaReport{BrokerId: 2, Present: true, LogEndOffset: 15}),
 		election(2),
 	}})
 	want := []string{

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
+	"github.com/skiffmq/skiff/cmd/app/inspect"
 	"github.com/skiffmq/skiff/cmd/app/text/human"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	"github.com/skiffmq/skiff/fsm"
@@ -37,7 +38,7 @@ type inspected struct {
 	Digest          string             `json:"digest"`
 	Kinds           []kindUsage        `json:"kinds"`
 	Topics          []inspectedTopic   `json:"topics,omitempty"`
-	Brokers         []inspectedBroker  `json:"brokers,omitempty"`
+	Brokers         []inspect.Broker   `json:"brokers,omitempty"`
 	ControllerNodes []inspectedQuorumd `json:"quorum_nodes,omitempty"`
 }
 
@@ -182,24 +183,8 @@ func (v *inspected) kinds() output.Rows {
 
 // inspectedTopic is one topic in the output of inspect.
 type inspectedTopic struct {
-	Name              string            `json:"name"`
-	ID                string            `json:"id"`
-	Partitions        int32             `json:"partitions"`
-	ReplicationFactor int               `json:"replication_factor"`
-	Leaderless        int               `json:"leaderless"`
-	UnderReplicated   int               `json:"under_replicated"`
-	Configs           map[string]string `json:"configs"`
-}
-
-// inspectedBroker is one broker in the output of inspect.
-type inspectedBroker struct {
-	ID        int32    `json:"id"`
-	Epoch     int64    `json:"broker_epoch"`
-	Fenced    bool     `json:"fenced"`
-	Rack      string   `json:"rack"`
-	Listeners []string `json:"listeners"`
-	Replicas  int      `json:"replicas"`
-	Led       int      `json:"led"`
+	inspect.ListedTopic
+	Configs map[string]string `json:"configs"`
 }
 
 // inspectedQuorumd is one quorum node in the output of inspect.
@@ -213,34 +198,19 @@ type inspectedQuorumd struct {
 func (v *inspected) list(img *fsm.Image, topics, brokers bool) {
 	if topics {
 		for t := range img.Topics() {
-			v.Topics = append(v.Topics, inspectTopic(img, t))
+			topic := inspect.TopicOf(img, t)
+			v.Topics = append(v.Topics, inspectedTopic{topic.Listed(), topic.Configs})
 		}
 	}
 	if !brokers {
 		return
 	}
 	for b := range img.Brokers() {
-		v.Brokers = append(v.Brokers, inspectedBroker{
-			ID: b.ID, Epoch: b.Epoch, Fenced: b.Fenced, Rack: b.Rack, Listeners: listenerTexts(b.Listeners),
-			Replicas: img.NumReplicasOf(b.ID), Led: img.NumLedBy(b.ID),
-		})
+		v.Brokers = append(v.Brokers, inspect.BrokerOf(img, b).Broker)
 	}
 	for c := range img.Controllers() {
 		v.ControllerNodes = append(v.ControllerNodes, inspectedQuorumd{ID: c.ID, DirectoryID: c.DirectoryID.String(), Listeners: listenerTexts(c.Listeners)})
 	}
-}
-
-func inspectTopic(img *fsm.Image, t *fsm.Topic) inspectedTopic {
-	out := inspectedTopic{Name: t.Name(), ID: t.ID().String(), Partitions: t.NumPartitions(), Configs: make(map[string]string)}
-	for _, p := range t.Partitions() {
-		out.ReplicationFactor = max(out.ReplicationFactor, len(p.Replicas))
-		out.Leaderless += boolToInt(p.Leader < 0)
-		out.UnderReplicated += boolToInt(p.UnderReplicated())
-	}
-	for _, e := range img.Configs(fsm.TopicResource(t.Name())) {
-		out.Configs[e.Key] = e.Value
-	}
-	return out
 }
 
 func listenerTexts(list []fsm.Listener) []string {
@@ -256,19 +226,19 @@ func (v *inspected) topicTable() output.Rows {
 		Head: []string{"topic", "id", "partitions", "replication", "leaderless", "under-replicated", "configs"},
 		Wide: []string{"id", "configs"},
 	}
-	for _, topic := range v.Topics {
-		t.Add(topic.Name, topic.ID, topic.Partitions, topic.ReplicationFactor, topic.Leaderless, topic.UnderReplicated, len(topic.Configs))
+	for _, l := range v.Topics {
+		t.Add(l.Name, l.ID, l.Partitions, l.Replicas, l.Leaderless, l.UnderReplicated, len(l.Configs))
 	}
 	return t
 }
 
 func (v *inspected) brokerTable() output.Rows {
 	t := output.Rows{
-		Head:  []string{"broker", "broker epoch", "fenced", "rack", "listeners", "replicas", "led"},
+		Head:  []string{"broker", "broker epoch", "state", "rack", "listeners", "replicas", "led"},
 		Below: []string{"listeners"},
 	}
 	for _, b := range v.Brokers {
-		t.Add(b.ID, b.Epoch, b.Fenced, b.Rack, strings.Join(b.Listeners, " "), b.Replicas, b.Led)
+		t.Add(b.ID, session.OrEmpty(b.Epoch), b.State, b.Rack, strings.Join(b.Listeners, " "), b.Replicas, b.Led)
 	}
 	return t
 }

@@ -7,166 +7,63 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// dryRunView is the output of --dry-run.
-type dryRunView struct {
-	Items        []ItemOutcome  `json:"items"`
-	DecidedAt    int64          `json:"metadata_offset"`
-	Records      []dryRunRecord `json:"records"`
-	Values       []dryRunValue  `json:"values"`
-	Partitions   []dryRunChange `json:"partitions"`
-	Changed      int32          `json:"partitions_changed"`
-	Brokers      []dryRunLoad   `json:"brokers"`
-	Before       dryRunCluster  `json:"before"`
-	After        dryRunCluster  `json:"after"`
-	Irreversible []string       `json:"irreversible"`
-}
-
-type dryRunRecord struct {
-	// Text is the record as JSON, with protobuf field names.
-	Text string `json:"record"`
-}
-
-// dryRunValue is a changed config, quota, feature level or broker hold.
-type dryRunValue struct {
-	Name   string `json:"name"`
-	Before string `json:"before"`
-	After  string `json:"after"`
-}
-
-type dryRunChange struct {
-	Topic     string       `json:"topic"`
-	Partition int32        `json:"partition"`
-	Before    *dryRunState `json:"before"`
-	After     *dryRunState `json:"after"`
-}
-
-type dryRunState struct {
-	Leader   int32   `json:"leader"`
-	Replicas []int32 `json:"replicas"`
-	ISR      []int32 `json:"isr"`
-	Adding   []int32 `json:"adding"`
-	Removing []int32 `json:"removing"`
-	Racks    int32   `json:"racks"`
-	Margin   int32   `json:"margin"`
-}
-
-type dryRunLoad struct {
-	Broker         int32  `json:"broker"`
-	Rack           string `json:"rack"`
-	LeadersBefore  int32  `json:"leaders_before"`
-	LeadersAfter   int32  `json:"leaders_after"`
-	ReplicasBefore int32  `json:"replicas_before"`
-	ReplicasAfter  int32  `json:"replicas_after"`
-}
-
-type dryRunCluster struct {
-	Leaderless    int32 `json:"leaderless"`
-	ActiveBrokers int32 `json:"active_brokers"`
-	Controllers   int32 `json:"controllers"`
-	QuorumMargin  int32 `json:"quorum_margin"`
-	MinMargin     int32 `json:"smallest_isr_margin"`
-	Changed       int32 `json:"changed_partitions"`
-}
-
 func (s *Session) printDryRun(cmd *cobra.Command, out Outcome) error {
-	view := dryRunViewOf(out)
+	value := output.Message(out.DryRun)
+	value["items"] = out.Items
 	fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
-	return output.Print(cmd.OutOrStdout(), s.Format, view, view.table())
+	return output.Print(cmd.OutOrStdout(), s.Format, value, dryRunTable(out))
 }
 
-func dryRunViewOf(out Outcome) dryRunView {
+// dryRunTable puts the most important rows first: errors, irreversible effects, changes and safety margins. Only the
+// JSON output has the records, because they name topics by id.
+func dryRunTable(out Outcome) output.Rows {
 	r := out.DryRun
-	view := dryRunView{
-		Items: out.Items, DecidedAt: r.GetMetadataOffset(), Changed: r.GetPartitionsChanged(), Records: []dryRunRecord{},
-		Values: []dryRunValue{}, Partitions: []dryRunChange{}, Brokers: []dryRunLoad{}, Irreversible: append([]string{}, r.GetIrreversible()...),
-		Before: dryRunClusterOf(r.GetBefore()), After: dryRunClusterOf(r.GetAfter()),
-	}
-	for _, record := range r.GetRecords() {
-		text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(record)
-		if err != nil {
-			text = []byte(record.String())
-		}
-		view.Records = append(view.Records, dryRunRecord{Text: string(text)})
-	}
-	for _, v := range r.GetValues() {
-		view.Values = append(view.Values, dryRunValue{Name: v.GetName(), Before: v.GetBefore(), After: v.GetAfter()})
-	}
-	for _, p := range r.GetPartitions() {
-		view.Partitions = append(view.Partitions, dryRunChange{
-			Topic: p.GetTopic(), Partition: p.GetPartitionId(), Before: dryRunStateOf(p.GetBefore()), After: dryRunStateOf(p.GetAfter()),
-		})
-	}
-	for _, b := range r.GetBrokers() {
-		view.Brokers = append(view.Brokers, dryRunLoad{
-			Broker: b.GetBrokerId(), Rack: b.GetRack(), LeadersBefore: b.GetLeadersBefore(), LeadersAfter: b.GetLeadersAfter(),
-			ReplicasBefore: b.GetReplicasBefore(), ReplicasAfter: b.GetReplicasAfter(),
-		})
-	}
-	return view
-}
-
-func dryRunClusterOf(c *controllerv1.DryRunCluster) dryRunCluster {
-	return dryRunCluster{
-		Leaderless: c.GetLeaderless(), ActiveBrokers: c.GetActiveBrokers(), Controllers: c.GetControllers(),
-		QuorumMargin: c.GetQuorumMargin(), MinMargin: c.GetMinMargin(), Changed: c.GetChangedPartitions(),
-	}
-}
-
-func dryRunStateOf(s *controllerv1.DryRunState) *dryRunState {
-	if s == nil {
-		return nil
-	}
-	return &dryRunState{
-		Leader: s.GetLeader(), Replicas: s.GetReplicas(), ISR: s.GetIsr(), Adding: s.GetAdding(), Removing: s.GetRemoving(),
-		Racks: s.GetRacks(), Margin: s.GetMargin(),
-	}
-}
-
-// table puts the most important rows first: errors, irreversible effects, changes and safety margins. Only the JSON
-// output has the records, because they name topics by id.
-func (v dryRunView) table() output.Rows {
+	before, after := r.GetBefore(), r.GetAfter()
 	t := output.Rows{Head: []string{"what", "change", "before", "after"}, Wide: []string{"before", "after"}}
-	for _, i := range v.Items {
+	for _, i := range out.Items {
 		if !i.Done {
 			t.Add("refused", i.Item+": "+i.Error)
 		}
 	}
-	for _, text := range v.Irreversible {
+	for _, text := range r.GetIrreversible() {
 		t.Add("cannot be undone", text)
 	}
-	for _, i := range v.Items {
-		if i.Done && len(v.Values)+len(v.Partitions) == 0 { // otherwise those rows name the items
+	for _, i := range out.Items {
+		if i.Done && len(r.GetValues())+len(r.GetPartitions()) == 0 { // otherwise those rows name the items
 			t.Add("accepted", i.Item)
 		}
 	}
-	for _, value := range v.Values {
-		t.Add("value", value.Name+": "+transition(cmp.Or(value.Before, "none"), cmp.Or(value.After, "none")))
+	for _, v := range r.GetValues() {
+		t.Add("value", v.GetName()+": "+transition(cmp.Or(v.GetBefore(), "none"), cmp.Or(v.GetAfter(), "none")))
 	}
-	for _, p := range v.Partitions {
-		t.Add("partition", PartitionText(p.Topic, p.Partition)+": "+p.text(), p.Before.text(), p.After.text())
+	for _, p := range r.GetPartitions() {
+		t.Add("partition", PartitionText(p.GetTopic(), p.GetPartitionId())+": "+changeText(p),
+			stateText(p.GetBefore()), stateText(p.GetAfter()))
 	}
-	if more := int(v.Changed) - len(v.Partitions); more > 0 {
+	if more := int(r.GetPartitionsChanged()) - len(r.GetPartitions()); more > 0 {
 		t.Add("partition", fmt.Sprintf("and %d more", more))
 	}
-	for _, b := range v.Brokers {
-		name := fmt.Sprint(b.Broker)
-		if b.Rack != "" {
-			name += " in rack " + b.Rack
+	for _, b := range r.GetBrokers() {
+		name := fmt.Sprint(b.GetBrokerId())
+		if b.GetRack() != "" {
+			name += " in rack " + b.GetRack()
 		}
-		t.Add("broker", fmt.Sprintf("%s: leads %s, replicas %s", name, transition(b.LeadersBefore, b.LeadersAfter), transition(b.ReplicasBefore, b.ReplicasAfter)))
+		t.Add("broker", fmt.Sprintf("%s: leads %s, replicas %s", name,
+			transition(b.GetLeadersBefore(), b.GetLeadersAfter()),
+			transition(b.GetReplicasBefore(), b.GetReplicasAfter())))
 	}
-	t.Add("leaderless partitions", transition(v.Before.Leaderless, v.After.Leaderless))
-	t.Add("active brokers", transition(v.Before.ActiveBrokers, v.After.ActiveBrokers))
-	if v.Changed > 0 {
-		t.Add("ISR members to spare", transition(v.Before.margin(), v.After.margin())+" (the smallest of the changed partitions)")
+	t.Add("leaderless partitions", transition(before.GetLeaderless(), after.GetLeaderless()))
+	t.Add("active brokers", transition(before.GetActiveBrokers(), after.GetActiveBrokers()))
+	if r.GetPartitionsChanged() > 0 {
+		t.Add("ISR members to spare", transition(marginText(before), marginText(after))+
+			" (the smallest of the changed partitions)")
 	}
-	t.Add("quorum nodes to spare", transition(v.Before.QuorumMargin, v.After.QuorumMargin))
+	t.Add("quorum nodes to spare", transition(before.GetQuorumMargin(), after.GetQuorumMargin()))
 	return t
 }
 
@@ -178,12 +75,12 @@ func transition[T comparable](before, after T) string {
 	return fmt.Sprint(before, " -> ", after)
 }
 
-// text names only what changes, as the history does.
-func (c dryRunChange) text() string {
-	a, b := c.Before, c.After
+// changeText names only what changes, as the history does.
+func changeText(c *controllerv1.DryRunPartition) string {
+	a, b := c.GetBefore(), c.GetAfter()
 	switch {
 	case a == nil:
-		return "created with " + b.text()
+		return "created with " + stateText(b)
 	case b == nil:
 		return "deleted"
 	}
@@ -193,30 +90,31 @@ func (c dryRunChange) text() string {
 			parts = append(parts, name+" "+transition(cmp.Or(IDs(before), "none"), cmp.Or(IDs(after), "none")))
 		}
 	}
-	add("leader", []int32{a.Leader}, []int32{b.Leader})
-	add("replicas", a.Replicas, b.Replicas)
-	add("isr", a.ISR, b.ISR)
-	add("adding", a.Adding, b.Adding)
-	add("removing", a.Removing, b.Removing)
-	add("racks", []int32{a.Racks}, []int32{b.Racks})
-	return cmp.Or(strings.Join(parts, ", "), "keeps "+b.text())
+	add("leader", []int32{a.GetLeader()}, []int32{b.GetLeader()})
+	add("replicas", a.GetReplicas(), b.GetReplicas())
+	add("isr", a.GetIsr(), b.GetIsr())
+	add("adding", a.GetAdding(), b.GetAdding())
+	add("removing", a.GetRemoving(), b.GetRemoving())
+	add("racks", []int32{a.GetRacks()}, []int32{b.GetRacks()})
+	return cmp.Or(strings.Join(parts, ", "), "keeps "+stateText(b))
 }
 
-// margin returns the fewest spare ISR members of any changed partition, or "none" if no partition changes.
-func (c dryRunCluster) margin() string {
-	if c.Changed == 0 {
+// marginText returns the fewest spare ISR members of any changed partition, or "none" if no partition changes.
+func marginText(c *controllerv1.DryRunCluster) string {
+	if c.GetChangedPartitions() == 0 {
 		return "none"
 	}
-	return fmt.Sprint(c.MinMargin)
+	return fmt.Sprint(c.GetMinMargin())
 }
 
-func (s *dryRunState) text() string {
+func stateText(s *controllerv1.DryRunState) string {
 	if s == nil {
 		return "none"
 	}
-	text := fmt.Sprintf("leader %d, replicas %s, isr %s, %d racks", s.Leader, IDs(s.Replicas), IDs(s.ISR), s.Racks)
-	if len(s.Adding)+len(s.Removing) > 0 {
-		text += fmt.Sprintf(", adding %s, removing %s", IDs(s.Adding), IDs(s.Removing))
+	text := fmt.Sprintf("leader %d, replicas %s, isr %s, %d racks",
+		s.GetLeader(), IDs(s.GetReplicas()), IDs(s.GetIsr()), s.GetRacks())
+	if len(s.GetAdding())+len(s.GetRemoving()) > 0 {
+		text += fmt.Sprintf(", adding %s, removing %s", IDs(s.GetAdding()), IDs(s.GetRemoving()))
 	}
 	return text
 }
