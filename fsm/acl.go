@@ -6,6 +6,8 @@ import (
 	"math"
 	"strings"
 
+	"github.com/benbjohnson/immutable"
+
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -127,10 +129,7 @@ func (f *fold) accessControlEntry(r *metadatav1.AccessControlEntry) error {
 	if _, exists := f.img.acls.Get(a.ID); exists {
 		return violation(0, "access control entry", "id %s already exists", a.ID)
 	}
-	put(&f.security.acls, a.ID, struct{}{})
-	f.add(a.sum())
-	f.img.acls = f.img.acls.Set(a.ID, a)
-	return tooMany("access control entries", f.img.acls.Len(), MaxACLs)
+	return aclTable.set(f, a.ID, a)
 }
 
 func (f *fold) removeAccessControlEntry(r *metadatav1.RemoveAccessControlEntry) error {
@@ -138,24 +137,28 @@ func (f *fold) removeAccessControlEntry(r *metadatav1.RemoveAccessControlEntry) 
 	if err != nil {
 		return violation(0, "access control entry", "%v", err)
 	}
-	a, exists := f.img.acls.Get(id)
-	if !exists {
+	if !aclTable.delete(f, id) {
 		return violation(0, "access control entry", "no entry has id %s", id)
 	}
-	put(&f.security.acls, id, struct{}{})
-	f.remove(a.sum())
-	f.img.acls = f.img.acls.Delete(id)
 	return nil
 }
 
-func checkACLs(img *Image) *Violation {
-	for it := img.acls.Iterator(); !it.Done(); {
-		id, a, _ := it.Next()
-		if read, err := aclFromRecord(a.Record()); err != nil || read != a || a.ID != id {
-			return violation(0, "access control entry "+id.String(), "%s: %v", a, err)
-		}
-	}
-	return tooManyOf("access control entries", img.acls.Len(), MaxACLs)
+var aclTable = &table[UUID, ACL]{
+	name: "access control entries", limit: MaxACLs, compare: byUUID, field: "access_control_entry",
+	in:      func(img *Image) **immutable.SortedMap[UUID, ACL] { return &img.acls },
+	changed: func(d *Delta) *[]UUID { return &d.Security.ACLs },
+	sum:     func(_ UUID, a ACL) sum { return a.sum() },
+	record: func(_ UUID, a ACL) *metadatav1.Record {
+		return &metadatav1.Record{Kind: &metadatav1.Record_AccessControlEntry{AccessControlEntry: a.Record()}}
+	},
+	parse: func(r *metadatav1.Record) (UUID, ACL, error) {
+		a, err := aclFromRecord(r.GetAccessControlEntry())
+		return a.ID, a, err
+	},
+	line: func(id UUID, a ACL) string { return fmt.Sprintf("acl %s %s", id, a) },
+	change: func(w *changeWalk, id UUID, a, b ACL) {
+		w.setting("access control entry", id.String(), "entry", orNothing(a), orNothing(b))
+	},
 }
 
 // The names that Kafka's tools print, indexed by protocol value.

@@ -12,16 +12,9 @@ import (
 type imageBuilder struct {
 	brokers     *immutable.SortedMapBuilder[int32, *Broker]
 	controllers *immutable.SortedMapBuilder[int32, *Controller]
-	voters      *immutable.SortedMapBuilder[int32, *QuorumVoter]
-	marks       *immutable.SortedMapBuilder[MarkKey, Mark]
 	topics      topicMap[*Topic]
 	names       *immutable.SortedMapBuilder[string, UUID]
 	configs     *immutable.SortedMapBuilder[ConfigResource, []ConfigEntry]
-	recoveries  *immutable.SortedMapBuilder[PartitionID, *RecoveryElection]
-	features    *immutable.SortedMapBuilder[string, int32]
-	quotas      *immutable.SortedMapBuilder[quotaID, float64]
-	responses   *immutable.SortedMapBuilder[int64, *StoredResponse]
-	security    securityBuilder
 	index       *indexEdit
 	// edition lets the builder modify topics and index in place.
 	edition *edition
@@ -34,15 +27,8 @@ func newImageBuilder() *imageBuilder {
 	return &imageBuilder{
 		brokers:     immutable.NewSortedMapBuilder[int32, *Broker](byID),
 		controllers: immutable.NewSortedMapBuilder[int32, *Controller](byID),
-		voters:      immutable.NewSortedMapBuilder[int32, *QuorumVoter](byID),
-		marks:       immutable.NewSortedMapBuilder[MarkKey, Mark](byMark),
 		names:       immutable.NewSortedMapBuilder[string, UUID](byName),
 		configs:     immutable.NewSortedMapBuilder[ConfigResource, []ConfigEntry](byResource),
-		recoveries:  immutable.NewSortedMapBuilder[PartitionID, *RecoveryElection](byPartition),
-		features:    immutable.NewSortedMapBuilder[string, int32](byName),
-		quotas:      immutable.NewSortedMapBuilder[quotaID, float64](quotaIDs{}),
-		responses:   immutable.NewSortedMapBuilder[int64, *StoredResponse](nil),
-		security:    newSecurityBuilder(),
 		index:       x.edit(e),
 		edition:     e,
 	}
@@ -85,16 +71,13 @@ func (a *imageBuilder) addConfig(r ConfigResource, e ConfigEntry) {
 	a.configs.Set(r, append(entries, e))
 }
 
-// image returns the finished image. objects is the sum of the hashes of all added objects. The builder must not be used
+// image returns the finished image, with empty tables. objects becomes its sum of hashes. The builder must not be used
 // afterwards.
 func (a *imageBuilder) image(g guard, objects sum) *Image {
 	a.endTopic()
 	img := newImage(g)
-	img.brokers, img.controllers, img.voters = a.brokers.Map(), a.controllers.Map(), a.voters.Map()
-	img.topics, img.names = a.topics, a.names.Map()
-	img.configs, img.recoveries = a.configs.Map(), a.recoveries.Map()
-	img.features, img.quotas, img.responses = a.features.Map(), a.quotas.Map(), a.responses.Map()
-	img.security, img.marks = a.security.security(), a.marks.Map()
+	img.brokers, img.controllers = a.brokers.Map(), a.controllers.Map()
+	img.topics, img.names, img.configs = a.topics, a.names.Map(), a.configs.Map()
 	a.index.finish()
 	img.index = *a.index.index
 	img.objects = objects

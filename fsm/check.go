@@ -28,10 +28,14 @@ func Check(img *Image) error {
 // image. See RepairRule for what an operator can do then.
 func checkObjects(img *Image) error {
 	for _, check := range []func(*Image) *Violation{
-		checkGuardState, checkRegistrations, checkNames, checkTopics, checkConfigs, checkRecoveries, checkFeatures, checkQuotas,
-		checkResponses, checkSecurity, checkVoterCount, checkMarkCount,
+		checkGuardState, checkRegistrations, checkNames, checkTopics, checkConfigs,
 	} {
 		if v := check(img); v != nil {
+			return v
+		}
+	}
+	for _, t := range tables {
+		if v := t.check(img); v != nil {
 			return v
 		}
 	}
@@ -292,31 +296,15 @@ func (img *Image) sumObjects() sum {
 	for n := range img.Controllers() {
 		objects = objects.add(n.sum())
 	}
-	for m := range sortedValues(img.marks) {
-		objects = objects.add(m.sum())
-	}
-	for v := range img.QuorumVoters() {
-		objects = objects.add(v.sum())
-	}
 	for it := img.configs.Iterator(); !it.Done(); {
 		r, entries, _ := it.Next()
 		for _, e := range entries {
 			objects = objects.add(configSum(r, e))
 		}
 	}
-	for id, e := range img.RecoveryElections() {
-		objects = objects.add(e.sum(id))
+	for _, t := range tables {
+		objects = objects.add(t.total(img))
 	}
-	for name, level := range img.FeatureLevels() {
-		objects = objects.add(featureSum(name, level))
-	}
-	for q := range img.Quotas() {
-		objects = objects.add(q.sum())
-	}
-	for a := range img.StoredResponses() {
-		objects = objects.add(a.sum())
-	}
-	objects = objects.add(img.security.sum())
 	for t := range img.Topics() {
 		objects = objects.add(topicSum(t.id, t.name))
 		for i, p := range t.Partitions() {

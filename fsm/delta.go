@@ -50,6 +50,22 @@ type Delta struct {
 	Confirmed bool
 	// Answered is true if a response was stored.
 	Answered bool
+
+	// quotas and responses are the keys from which sort derives Quotas and Answered.
+	quotas    []quotaID
+	responses []int64
+}
+
+// SecurityDelta lists the changed ACLs, SCRAM credentials, delegation tokens and denied certificates.
+type SecurityDelta struct {
+	// ACLs are the ids of access control entries that were added or removed, in order.
+	ACLs []UUID
+	// ScramCredentials that were set or removed, by user and mechanism.
+	ScramCredentials []ScramID
+	// Tokens are the ids of delegation tokens that were made, renewed or removed, in order.
+	Tokens []string
+	// Denials are the names that were denied or allowed again, in order.
+	Denials []string
 }
 
 // BrokerDelta is a changed registration. Old is nil for a new broker, and New is nil for an unregistered one.
@@ -75,20 +91,24 @@ type PartitionDelta struct {
 
 // Empty reports whether nothing but offsets changed.
 func (d *Delta) Empty() bool {
-	return len(d.Brokers)+len(d.Topics)+len(d.Configs)+len(d.Controllers)+len(d.Voters)+len(d.Recoveries)+len(d.Features)+len(d.Quotas) == 0 &&
-		len(d.Marks) == 0 && d.Security.empty() && !d.ProducerIDs && !d.Claimed && !d.Confirmed && !d.Answered
+	return len(d.Brokers)+len(d.Topics)+len(d.Configs)+len(d.Controllers) == 0 &&
+		!d.ProducerIDs && !d.Claimed && !d.Confirmed &&
+		!slices.ContainsFunc(tables, func(t anyTable) bool { return t.hasChanged(d) })
 }
 
-// sort sorts the lists. Several are filled from Go maps, and all nodes must see the same order.
+// sort sorts and completes the lists. Several are filled from Go maps, and all nodes must see the same order.
 func (d *Delta) sort() {
 	slices.SortFunc(d.Brokers, func(a, b BrokerDelta) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(d.Topics, compareTopicDeltas)
 	slices.SortFunc(d.Configs, compareResources)
 	slices.Sort(d.Controllers)
-	slices.Sort(d.Voters)
-	slices.SortFunc(d.Marks, compareMarks)
-	slices.SortFunc(d.Recoveries, PartitionID.Compare)
-	slices.Sort(d.Features)
+	for _, t := range tables {
+		t.sortChanged(d)
+	}
+	for _, id := range d.quotas {
+		d.Quotas = append(d.Quotas, id.entity)
+	}
+	d.Quotas, d.Answered = slices.Compact(d.Quotas), len(d.responses) > 0
 }
 
 // compareTopicDeltas orders by name, and puts a deletion before a creation. Otherwise a subscriber that keeps

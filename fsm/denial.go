@@ -6,6 +6,8 @@ import (
 	"iter"
 	"time"
 
+	"github.com/benbjohnson/immutable"
+
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -68,10 +70,22 @@ func (d Denial) sum() sum {
 	return newCanonical(buf[:], denialObject).string(d.Name).string(d.Reason).int64(d.TimeMs).string(d.SuccessorKey).int64(d.SuccessorNotBeforeMs).sum()
 }
 
-func denialObjectFrom(r *metadatav1.DeniedCertificate) (o snapshotObject, err error) {
-	d, err := DenialFromRecord(r)
-	o.denial, o.sum = &d, d.sum()
-	return o, err
+var denialTable = &table[string, Denial]{
+	name: "denied certificates", limit: MaxDenials, compare: byName, field: "denied_certificate",
+	in:      func(img *Image) **immutable.SortedMap[string, Denial] { return &img.denials },
+	changed: func(d *Delta) *[]string { return &d.Security.Denials },
+	sum:     func(_ string, d Denial) sum { return d.sum() },
+	record: func(_ string, d Denial) *metadatav1.Record {
+		return &metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: d.Record()}}
+	},
+	parse: func(r *metadatav1.Record) (string, Denial, error) {
+		d, err := DenialFromRecord(r.GetDeniedCertificate())
+		return d.Name, d, err
+	},
+	line: func(_ string, d Denial) string { return fmt.Sprintf("denied %s at %d %q", d, d.TimeMs, d.Reason) },
+	change: func(w *changeWalk, name string, a, b Denial) {
+		w.setting("certificate", name, "denial", a.String(), b.String())
+	},
 }
 
 // deniedCertificate sets the denial of a name.
@@ -80,26 +94,12 @@ func (f *fold) deniedCertificate(r *metadatav1.DeniedCertificate) error {
 	if err != nil {
 		return violation(0, "denied certificate", "%v", err)
 	}
-	if old, ok := f.img.denials.Get(d.Name); ok {
-		f.remove(old.sum())
-	}
-	put(&f.security.denials, d.Name, struct{}{})
-	f.add(d.sum())
-	f.img.denials = f.img.denials.Set(d.Name, d)
-	return tooMany("denied certificates", f.img.denials.Len(), MaxDenials)
+	return denialTable.set(f, d.Name, d)
 }
 
 func (f *fold) removeDeniedCertificate(r *metadatav1.RemoveDeniedCertificate) error {
-	d, exists := f.img.denials.Get(r.GetName())
-	if !exists {
+	if !denialTable.delete(f, r.GetName()) {
 		return violation(0, "denied certificate", "%.100q is not denied", r.GetName())
 	}
-	put(&f.security.denials, d.Name, struct{}{})
-	f.remove(d.sum())
-	f.img.denials = f.img.denials.Delete(d.Name)
 	return nil
-}
-
-func checkDenials(img *Image) *Violation {
-	return tooManyOf("denied certificates", img.denials.Len(), MaxDenials)
 }

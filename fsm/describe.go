@@ -43,19 +43,9 @@ func Describe(img *Image) string {
 			fmt.Fprintf(&b, "config %s %s=%s\n", r, e.Key, e.Value)
 		}
 	}
-	for id, e := range img.RecoveryElections() {
-		fmt.Fprintf(&b, "recovery of %s-%d %s\n", id.Topic, id.Partition, e)
+	for _, t := range tables {
+		t.describe(&b, img)
 	}
-	for name, level := range img.FeatureLevels() {
-		fmt.Fprintf(&b, "feature %s level %d\n", name, level)
-	}
-	for q := range img.Quotas() {
-		fmt.Fprintf(&b, "quota of %s %s=%v\n", q.Entity, q.Key, q.Value)
-	}
-	for a := range img.StoredResponses() {
-		fmt.Fprintf(&b, "answer at %d to %s %s, %d bytes\n", a.Offset, a.Kind, a.RequestID, len(a.Body))
-	}
-	img.describeSecurity(&b)
 	if img.nextProducerID > 0 {
 		fmt.Fprintf(&b, "next producer id %d\n", img.nextProducerID)
 	}

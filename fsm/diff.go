@@ -20,7 +20,6 @@ func Diff(old, now *Image) *Delta {
 		ProducerIDs: old.nextProducerID != now.nextProducerID,
 		Claimed:     old.claim != now.claim || old.claimOffset != now.claimOffset,
 		Confirmed:   old.unconfirmed != now.unconfirmed,
-		Answered:    !sameResponses(old, now),
 	}
 	merge(old.brokers, now.brokers, func(id int32, a, b *Broker) {
 		if a == nil || b == nil || (a != b && a.sum() != b.sum()) {
@@ -32,34 +31,14 @@ func Diff(old, now *Image) *Delta {
 			d.Controllers = append(d.Controllers, id)
 		}
 	})
-	merge(old.voters, now.voters, func(id int32, a, b *QuorumVoter) {
-		if a == nil || b == nil || *a != *b {
-			d.Voters = append(d.Voters, id)
-		}
-	})
 	merge(old.configs, now.configs, func(r ConfigResource, a, b []ConfigEntry) {
 		if !slices.Equal(a, b) {
 			d.Configs = append(d.Configs, r)
 		}
 	})
-	merge(old.recoveries, now.recoveries, func(id PartitionID, a, b *RecoveryElection) {
-		if a == nil || b == nil || (a != b && a.sum(id) != b.sum(id)) {
-			d.Recoveries = append(d.Recoveries, id)
-		}
-	})
-	merge(old.features, now.features, func(name string, a, b int32) {
-		if a != b {
-			d.Features = append(d.Features, name)
-		}
-	})
-	quotas := make(map[quotaID]struct{})
-	merge(old.quotas, now.quotas, func(id quotaID, a, b float64) {
-		if a != b {
-			quotas[id] = struct{}{}
-		}
-	})
-	d.Quotas = quotaEntities(quotas)
-	d.Security, d.Marks = diffSecurity(&old.security, &now.security), diffMarks(old, now)
+	for _, t := range tables {
+		t.diff(d, old, now)
+	}
 	d.diffTopics(old, now)
 	d.sort()
 	return d

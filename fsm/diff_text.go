@@ -54,7 +54,9 @@ func Changes(old, now *Image) iter.Seq[Change] {
 		w.registrations()
 		w.topics()
 		w.settings()
-		w.security()
+		for _, t := range tables {
+			t.changes(w)
+		}
 	}
 }
 
@@ -98,7 +100,7 @@ func (w *changeWalk) registrations() {
 		}
 	})
 	merge(w.old.voters, w.now.voters, func(id int32, a, b *QuorumVoter) {
-		w.setting("quorum node", fmt.Sprint(id), "voter", a.word(), b.word())
+		w.setting("quorum node", fmt.Sprint(id), "voter", orNothing(a), orNothing(b))
 	})
 	merge(w.old.marks, w.now.marks, func(key MarkKey, a, b Mark) {
 		w.setting("mark", key.String(), "set", a.word(), b.word())
@@ -288,10 +290,11 @@ func (w *changeWalk) settings() {
 		w.field("feature", name, "level", a, b)
 	})
 	merge(w.old.quotas, w.now.quotas, func(id quotaID, a, b float64) {
-		w.setting("quota", id.entity.String(), id.key, quotaWord(a), quotaWord(b))
+		w.setting("quota", id.entity.String(), id.key, orNothing(a), orNothing(b))
 	})
 	merge(w.old.recoveries, w.now.recoveries, func(id PartitionID, a, b *RecoveryElection) {
-		w.setting("recovery election", fmt.Sprintf("%s-%d", id.Topic, id.Partition), "election", a.word(), b.word())
+		name := fmt.Sprintf("%s-%d", id.Topic, id.Partition)
+		w.setting("recovery election", name, "election", orNothing(a), orNothing(b))
 	})
 }
 
@@ -321,16 +324,11 @@ func (w *changeWalk) setting(kind, name, key, old, now string) {
 	}
 }
 
-func quotaWord(v float64) string {
-	if v == 0 {
+// orNothing returns an object as text, or "" for the zero value, which stands for a missing object.
+func orNothing[V comparable](object V) string {
+	var none V
+	if object == none {
 		return ""
 	}
-	return fmt.Sprint(v)
-}
-
-func (e *RecoveryElection) word() string {
-	if e == nil {
-		return ""
-	}
-	return e.String()
+	return fmt.Sprint(object)
 }

@@ -55,29 +55,6 @@ func (s sum) digest() Digest {
 	return d
 }
 
-// objectKind is hashed before an object's fields, so that objects of different kinds never have the same encoding. The
-// values are part of the digest: add new kinds only at the end.
-type objectKind byte
-
-const (
-	guardObject objectKind = iota + 1
-	brokerObject
-	controllerObject
-	topicObject
-	partitionObject
-	configObject
-	recoveryObject
-	featureObject
-	quotaObject
-	responseObject
-	aclObject
-	scramObject
-	tokenObject
-	voterObject
-	denialObject
-	markObject
-)
-
 // canonical is the encoding in which objects are hashed. Integers are big endian, and strings and lists have a length
 // prefix. The methods work like append, so the buffer can stay on the caller's stack. That matters because every
 // partition change computes two hashes.

@@ -32,6 +32,7 @@
 //
 //   - apply.go: the entry points and the guard.
 //   - fold*.go: the effect of each record kind.
+//   - kinds.go, table.go: the kinds of object, and the code that most of them share.
 //   - image.go, slot.go, topic_map.go, index.go: the data structures.
 //   - delta*.go, diff*.go: differences between images.
 //   - snapshot_*.go: the snapshot format.

@@ -70,15 +70,7 @@ func (img *Image) FinalizedLevel(name string) int32 {
 }
 
 // FeatureLevels yields the features that have a level above 0, by name.
-func (img *Image) FeatureLevels() iter.Seq2[string, int32] {
-	return func(yield func(string, int32) bool) {
-		for it := img.features.Iterator(); !it.Done(); {
-			if name, level, _ := it.Next(); !yield(name, level) {
-				return
-			}
-		}
-	}
-}
+func (img *Image) FeatureLevels() iter.Seq2[string, int32] { return sortedPairs(img.features) }
 
 func checkFeatureLevel(name string, level int32) error {
 	if name == "" || len(name) > maxStringBytes {
@@ -110,36 +102,30 @@ func (f *fold) featureLevel(r *metadatav1.FeatureLevel) error {
 			return violation(0, "cluster", "%v", err)
 		}
 	}
-	if old, ok := f.img.features.Get(name); ok {
-		f.remove(featureSum(name, old))
+	if level != 0 {
+		return featureTable.set(f, name, level)
 	}
-	put(&f.features, name, struct{}{})
-	if level == 0 {
-		f.img.features = f.img.features.Delete(name)
-		return nil
-	}
-	f.add(featureSum(name, level))
-	f.img.features = f.img.features.Set(name, level)
-	if f.img.features.Len() > maxFeatureLevels {
-		return violation(20, "features", "count %d exceeds the limit of %d", f.img.features.Len(), maxFeatureLevels)
-	}
+	featureTable.delete(f, name)
 	return nil
 }
 
-func checkFeatures(img *Image) *Violation {
-	if img.features.Len() > maxFeatureLevels {
-		return violation(20, "features", "count %d exceeds the limit of %d", img.features.Len(), maxFeatureLevels)
-	}
-	for name, level := range img.FeatureLevels() {
-		if err := checkFeatureLevel(name, level); err != nil || level == 0 {
-			return violation(0, "feature "+name, "level %d: %v", level, err)
+var featureTable = &table[string, int32]{
+	name: "features", limit: maxFeatureLevels, compare: byName, field: "feature_level",
+	in:      func(img *Image) **immutable.SortedMap[string, int32] { return &img.features },
+	changed: func(d *Delta) *[]string { return &d.Features },
+	sum:     featureSum,
+	record: func(name string, level int32) *metadatav1.Record {
+		r := &metadatav1.FeatureLevel{Name: name, Level: level}
+		return &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: r}}
+	},
+	parse: func(r *metadatav1.Record) (string, int32, error) {
+		name, level := r.GetFeatureLevel().GetName(), r.GetFeatureLevel().GetLevel()
+		if level == 0 {
+			return name, level, fmt.Errorf("feature %q has no level", name)
 		}
-	}
-	return nil
-}
-
-func newFeatures() *immutable.SortedMap[string, int32] {
-	return immutable.NewSortedMap[string, int32](byName)
+		return name, level, checkFeatureLevel(name, level)
+	},
+	line: func(name string, level int32) string { return fmt.Sprintf("feature %s level %d", name, level) },
 }
 
 // clearELR empties the ELR and the last known ELR of one topic or of all topics, like Kafka's ClearElrRecord. A

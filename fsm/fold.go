@@ -44,17 +44,9 @@ type fold struct {
 	// The maps are allocated lazily, because most entries change only one kind of object.
 	brokers     map[int32]*Broker
 	controllers map[int32]struct{}
-	voters      map[int32]struct{}
-	marks       map[MarkKey]struct{}
 	configs     map[ConfigResource]struct{}
-	recoveries  map[PartitionID]struct{}
-	features    map[string]struct{}
-	quotas      map[quotaID]struct{}
-	security    securityTouched
-	producerIDs bool
-	claimed     bool
-	confirmed   bool
-	answered    bool
+	// delta receives the other changes directly.
+	delta *Delta
 	// touched lists what checkBatchEnd must check.
 	touched batchTouched
 }
@@ -79,7 +71,7 @@ func newFold(base *Image, controllerEpoch int64) *fold {
 	img, e := *base, &edition{}
 	return &fold{
 		base: base, img: &img, controllerEpoch: controllerEpoch,
-		edition: e, index: img.index.edit(e),
+		edition: e, index: img.index.edit(e), delta: &Delta{},
 	}
 }
 
@@ -133,50 +125,14 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.controllerClaimed(k.ControllerClaimed)
 	case *metadatav1.Record_ControllerRegistered:
 		return f.controllerRegistered(k.ControllerRegistered)
-	case *metadatav1.Record_QuorumVoter:
-		return f.quorumVoter(k.QuorumVoter)
-	case *metadatav1.Record_BalanceMark:
-		return f.balanceMark(k.BalanceMark)
-	case *metadatav1.Record_FeatureLevel:
-		return f.featureLevel(k.FeatureLevel)
 	case *metadatav1.Record_ClearElr:
 		return f.clearELR(k.ClearElr)
-	case *metadatav1.Record_ClientQuota:
-		return f.clientQuota(k.ClientQuota)
 	case *metadatav1.Record_LineageConfirmed:
 		return f.lineageConfirmed()
-	case *metadatav1.Record_RecoveryElected:
-		return f.recoveryElected(k.RecoveryElected)
-	case *metadatav1.Record_RequestAnswered:
-		return f.requestAnswered(k.RequestAnswered)
 	case *metadatav1.Record_LineageStarted: // only init and restore start a lineage, before its log exists
 		return violation(0, "lineage", "LineageStarted is not allowed in an entry")
 	default:
-		return f.securityRecord(r)
-	}
-}
-
-// securityRecord folds the remaining kinds.
-func (f *fold) securityRecord(r *metadatav1.Record) error {
-	switch k := r.GetKind().(type) {
-	case *metadatav1.Record_AccessControlEntry:
-		return f.accessControlEntry(k.AccessControlEntry)
-	case *metadatav1.Record_RemoveAccessControlEntry:
-		return f.removeAccessControlEntry(k.RemoveAccessControlEntry)
-	case *metadatav1.Record_UserScramCredential:
-		return f.userScramCredential(k.UserScramCredential)
-	case *metadatav1.Record_RemoveUserScramCredential:
-		return f.removeUserScramCredential(k.RemoveUserScramCredential)
-	case *metadatav1.Record_DelegationToken:
-		return f.delegationToken(k.DelegationToken)
-	case *metadatav1.Record_RemoveDelegationToken:
-		return f.removeDelegationToken(k.RemoveDelegationToken)
-	case *metadatav1.Record_DeniedCertificate:
-		return f.deniedCertificate(k.DeniedCertificate)
-	case *metadatav1.Record_RemoveDeniedCertificate:
-		return f.removeDeniedCertificate(k.RemoveDeniedCertificate)
-	default:
-		return violation(0, "record", "unknown record kind")
+		return f.tableRecord(r)
 	}
 }
 
@@ -185,7 +141,7 @@ func (f *fold) securityRecord(r *metadatav1.Record) error {
 // It cannot fail, because every check has already run. A topic that the entry both created and removed appears in
 // neither the image nor the Delta.
 func (f *fold) finish(withDelta bool) (*Image, *Delta) {
-	d := &Delta{}
+	d := f.delta
 	for _, id := range f.order {
 		e := f.edits[id]
 		if e.before == nil && e.after == nil {
@@ -207,7 +163,6 @@ func (f *fold) finish(withDelta bool) (*Image, *Delta) {
 // fillDelta adds all changes except those of topics to d.
 func (f *fold) fillDelta(d *Delta) {
 	d.From, d.To, d.Lineage = f.base.nextOffset, f.img.nextOffset, f.img.lineage.ID
-	d.ProducerIDs, d.Claimed, d.Confirmed, d.Answered = f.producerIDs, f.claimed, f.confirmed, f.answered
 	for id, old := range f.brokers {
 		now, _ := f.img.brokers.Get(id)
 		if old != nil || now != nil {
@@ -217,23 +172,9 @@ func (f *fold) fillDelta(d *Delta) {
 	for id := range f.controllers {
 		d.Controllers = append(d.Controllers, id)
 	}
-	for id := range f.voters {
-		d.Voters = append(d.Voters, id)
-	}
-	for key := range f.marks {
-		d.Marks = append(d.Marks, key)
-	}
 	for r := range f.configs {
 		d.Configs = append(d.Configs, r)
 	}
-	for id := range f.recoveries {
-		d.Recoveries = append(d.Recoveries, id)
-	}
-	for name := range f.features {
-		d.Features = append(d.Features, name)
-	}
-	d.Quotas = quotaEntities(f.quotas)
-	d.Security = f.security.delta()
 	d.sort()
 }
 

@@ -181,6 +181,6 @@ func (f *fold) controllerClaimed(r *metadatav1.ControllerClaimed) error {
 	f.img.claim = claim
 	f.img.claimOffset = f.img.nextOffset
 	f.img.controllerEpoch = f.controllerEpoch
-	f.claimed = true
+	f.delta.Claimed = true
 	return nil
 }

@@ -56,6 +56,6 @@ func (f *fold) producerIds(r *metadatav1.ProducerIDs) error {
 		return violation(6, "producer ids", "next producer id %d must be greater than %d", r.GetNextProducerId(), f.img.nextProducerID)
 	}
 	f.img.nextProducerID = r.GetNextProducerId()
-	f.producerIDs = true
+	f.delta.ProducerIDs = true
 	return nil
 }

@@ -11,7 +11,7 @@ func (f *fold) lineageConfirmed() error {
 		return violation(0, "lineage", "%s is confirmed already", f.img.lineage.ID)
 	}
 	f.img.unconfirmed = false
-	f.confirmed = true
+	f.delta.Confirmed = true
 	return nil
 }
 
@@ -46,8 +46,7 @@ func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 	case subset(e.Missing, p.Replicas) != "":
 		return violation(8, object.String(), "recovery election: missing %v of replicas %v: %s", e.Missing, p.Replicas, subset(e.Missing, p.Replicas))
 	}
-	f.setRecovery(id, e)
-	return nil
+	return recoveryTable.set(f, id, e)
 }
 
 // currentTopic returns a topic after the records so far. Unlike edit, it does not add the topic to the Delta.
@@ -64,28 +63,15 @@ func (f *fold) currentTopic(raw []byte) (*Topic, error) {
 	return nil, violation(0, "topic "+id.String(), "does not exist")
 }
 
-// setRecovery replaces a partition's RecoveryElection, or removes it if e is nil.
-func (f *fold) setRecovery(id PartitionID, e *RecoveryElection) {
-	if old, ok := f.img.recoveries.Get(id); ok {
-		f.remove(old.sum(id))
-	} else if e == nil {
-		return
-	}
-	put(&f.recoveries, id, struct{}{})
-	if e == nil {
-		f.img.recoveries = f.img.recoveries.Delete(id)
-		return
-	}
-	f.add(e.sum(id))
-	f.img.recoveries = f.img.recoveries.Set(id, e)
-}
-
 // removeRecoveries removes the recovery elections of a deleted topic.
 func (f *fold) removeRecoveries(t *Topic) {
 	if f.img.recoveries.Len() == 0 {
 		return
 	}
 	for i := range t.count {
-		f.setRecovery(PartitionID{Topic: t.id, Partition: i}, nil)
+		id := PartitionID{Topic: t.id, Partition: i}
+		if _, ok := f.img.recoveries.Get(id); ok {
+			recoveryTable.delete(f, id)
+		}
 	}
 }

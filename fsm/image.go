@@ -28,20 +28,11 @@ type Image struct {
 	guard
 	brokers     *immutable.SortedMap[int32, *Broker]
 	controllers *immutable.SortedMap[int32, *Controller]
-	voters      *immutable.SortedMap[int32, *QuorumVoter]
-	marks       *immutable.SortedMap[MarkKey, Mark]
 	topics      topicMap[*Topic]
 	// names maps a topic's name to its id. Invariant: one to one with topics (I10).
 	names   *immutable.SortedMap[string, UUID]
 	configs *immutable.SortedMap[ConfigResource, []ConfigEntry]
-	// recoveries holds the elections for which some inventories were missing. Invariant: the partitions exist.
-	recoveries *immutable.SortedMap[PartitionID, *RecoveryElection]
-	// features holds only levels above 0.
-	features *immutable.SortedMap[string, int32]
-	quotas   *immutable.SortedMap[quotaID, float64]
-	// responses holds the latest stored responses, by metadata offset.
-	responses *immutable.SortedMap[int64, *StoredResponse]
-	security
+	tableMaps
 	// index is derived from topics and never in a snapshot (I11).
 	index index
 	// objects is the sum of the hashes of all objects. digest is objects plus the hash of the guard state.
@@ -75,16 +66,12 @@ func newImage(g guard) *Image {
 		guard:       g,
 		brokers:     immutable.NewSortedMap[int32, *Broker](byID),
 		controllers: immutable.NewSortedMap[int32, *Controller](byID),
-		voters:      immutable.NewSortedMap[int32, *QuorumVoter](byID),
-		marks:       immutable.NewSortedMap[MarkKey, Mark](byMark),
 		names:       immutable.NewSortedMap[string, UUID](byName),
 		configs:     immutable.NewSortedMap[ConfigResource, []ConfigEntry](byResource),
-		recoveries:  immutable.NewSortedMap[PartitionID, *RecoveryElection](byPartition),
-		features:    newFeatures(),
-		quotas:      newQuotas(),
-		responses:   newResponses(),
-		security:    newSecurity(),
 		index:       newIndex(),
+	}
+	for _, t := range tables {
+		t.reset(img)
 	}
 	img.seal()
 	return img
@@ -367,6 +354,16 @@ func sortedValues[K, V any](m *immutable.SortedMap[K, V]) iter.Seq[V] {
 	return func(yield func(V) bool) {
 		for it := m.Iterator(); !it.Done(); {
 			if _, v, _ := it.Next(); !yield(v) {
+				return
+			}
+		}
+	}
+}
+
+func sortedPairs[K, V any](m *immutable.SortedMap[K, V]) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) {
+		for it := m.Iterator(); !it.Done(); {
+			if k, v, _ := it.Next(); !yield(k, v) {
 				return
 			}
 		}

@@ -81,12 +81,10 @@ type compareFunc[K any] func(a, b K) int
 func (f compareFunc[K]) Compare(a, b K) int { return f(a, b) }
 
 var (
-	byUUID      = compareFunc[UUID](func(a, b UUID) int { return bytes.Compare(a[:], b[:]) })
-	byID        = compareFunc[int32](cmp.Compare[int32])
-	byName      = compareFunc[string](cmp.Compare[string])
-	byResource  = compareFunc[ConfigResource](compareResources)
-	byMark      = compareFunc[MarkKey](compareMarks)
-	byPartition = compareFunc[PartitionID](PartitionID.Compare)
+	byUUID     = compareFunc[UUID](func(a, b UUID) int { return bytes.Compare(a[:], b[:]) })
+	byID       = compareFunc[int32](cmp.Compare[int32])
+	byName     = compareFunc[string](cmp.Compare[string])
+	byResource = compareFunc[ConfigResource](compareResources)
 )
 
 func newIndex() index {

@@ -3,11 +3,12 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
 	"time"
+
+	"github.com/benbjohnson/immutable"
 
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -117,23 +118,23 @@ func markFromRecord(r *metadatav1.BalanceMark) (m Mark, err error) {
 	return m, err
 }
 
-func markObjectFrom(r *metadatav1.BalanceMark) (o snapshotObject, err error) {
-	m, err := markFromRecord(r)
-	if err == nil && m.TimeMs == 0 {
-		err = errors.New("the mark has no time")
-	}
-	o.mark, o.sum = &m, m.sum()
-	return o, err
+var markTable = &table[MarkKey, Mark]{
+	name: "marks", limit: MaxMarks, compare: compareMarks, field: "balance_mark",
+	in:      func(img *Image) **immutable.SortedMap[MarkKey, Mark] { return &img.marks },
+	changed: func(d *Delta) *[]MarkKey { return &d.Marks },
+	sum:     func(_ MarkKey, m Mark) sum { return m.sum() },
+	record:  func(_ MarkKey, m Mark) *metadatav1.Record { return m.Record() },
+	parse: func(r *metadatav1.Record) (MarkKey, Mark, error) {
+		m, err := markFromRecord(r.GetBalanceMark())
+		if err == nil && m.TimeMs == 0 {
+			err = errors.New("the mark has no time")
+		}
+		return m.MarkKey, m, err
+	},
 }
 
-// compareMarks orders marks like markPosition.
 func compareMarks(a, b MarkKey) int {
 	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Broker, b.Broker), bytes.Compare(a.ID[:], b.ID[:]), cmp.Compare(a.Partition, b.Partition))
-}
-
-func markPosition(r *metadatav1.BalanceMark) position {
-	key := binary.BigEndian.AppendUint32([]byte{byte(r.GetKind())}, uint32(r.GetBrokerId()))
-	return position{rank: 15, key: string(append(key, r.GetId()...)), id: int64(r.GetPartitionId())}
 }
 
 func (m Mark) sum() sum {
@@ -157,36 +158,17 @@ func (m Mark) word() string {
 	return at
 }
 
-func diffMarks(old, now *Image) (changed []MarkKey) {
-	merge(old.marks, now.marks, func(key MarkKey, a, b Mark) {
-		if a != b {
-			changed = append(changed, key)
-		}
-	})
-	return changed
-}
-
 // balanceMark sets or deletes a mark.
 func (f *fold) balanceMark(r *metadatav1.BalanceMark) error {
 	m, err := markFromRecord(r)
 	if err != nil {
 		return violation(0, "mark", "%v", err)
 	}
-	put(&f.marks, m.MarkKey, struct{}{})
-	old, exists := f.img.marks.Get(m.MarkKey)
-	if exists {
-		f.remove(old.sum())
+	if m.TimeMs != 0 {
+		return markTable.set(f, m.MarkKey, m)
 	}
-	switch {
-	case m.TimeMs != 0:
-		f.add(m.sum())
-		f.img.marks = f.img.marks.Set(m.MarkKey, m)
-	case exists:
-		f.img.marks = f.img.marks.Delete(m.MarkKey)
-	default:
+	if !markTable.delete(f, m.MarkKey) {
 		return violation(0, "mark", "there is no mark that %s", m.MarkKey)
 	}
-	return tooMany("marks", f.img.marks.Len(), MaxMarks)
+	return nil
 }
-
-func checkMarkCount(img *Image) *Violation { return tooManyOf("marks", img.marks.Len(), MaxMarks) }

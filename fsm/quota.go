@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"iter"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/benbjohnson/immutable"
@@ -50,12 +49,6 @@ type quotaID struct {
 	key    string
 }
 
-// quotaIDs orders quotas by entity and key.
-type quotaIDs struct{}
-
-// Compare implements immutable.Comparer.
-func (quotaIDs) Compare(a, b quotaID) int { return compareQuotaIDs(a, b) }
-
 func compareQuotaIDs(a, b quotaID) int {
 	return cmp.Or(compareParts(a.entity.User, b.entity.User), compareParts(a.entity.ClientID, b.entity.ClientID),
 		compareParts(a.entity.IP, b.entity.IP), strings.Compare(a.key, b.key))
@@ -73,10 +66,6 @@ func compareBools(a, b bool) int {
 		return -1
 	}
 	return 1
-}
-
-func newQuotas() *immutable.SortedMap[quotaID, float64] {
-	return immutable.NewSortedMap[quotaID, float64](quotaIDs{})
 }
 
 // QuotaEntityFromProto converts and validates an entity.
@@ -194,44 +183,28 @@ func (f *fold) clientQuota(r *metadatav1.ClientQuota) error {
 	if err != nil {
 		return violation(0, "quota", "%v", err)
 	}
-	if old, ok := f.img.quotas.Get(q.id()); ok {
-		f.remove(Quota{q.Entity, q.Key, old}.sum())
+	if set {
+		return quotaTable.set(f, q.id(), q.Value)
 	}
-	put(&f.quotas, q.id(), struct{}{})
-	if !set {
-		f.img.quotas = f.img.quotas.Delete(q.id())
-		return nil
-	}
-	f.add(q.sum())
-	f.img.quotas = f.img.quotas.Set(q.id(), q.Value)
-	if f.img.quotas.Len() > maxQuotas {
-		return violation(20, "quotas", "count %d exceeds the limit of %d", f.img.quotas.Len(), maxQuotas)
-	}
+	quotaTable.delete(f, q.id())
 	return nil
 }
 
-func checkQuotas(img *Image) *Violation {
-	if img.quotas.Len() > maxQuotas {
-		return violation(20, "quotas", "count %d exceeds the limit of %d", img.quotas.Len(), maxQuotas)
-	}
-	for q := range img.Quotas() {
-		if read, set, err := quotaFromRecord(q.Record()); err != nil || !set || read != q {
-			return violation(0, "quota of "+q.Entity.String(), "%s=%v: %v", q.Key, q.Value, err)
+var quotaTable = &table[quotaID, float64]{
+	name: "quotas", limit: maxQuotas, private: true, compare: compareQuotaIDs, field: "client_quota",
+	in:      func(img *Image) **immutable.SortedMap[quotaID, float64] { return &img.quotas },
+	changed: func(d *Delta) *[]quotaID { return &d.quotas },
+	sum:     func(id quotaID, v float64) sum { return Quota{id.entity, id.key, v}.sum() },
+	record: func(id quotaID, v float64) *metadatav1.Record {
+		q := Quota{id.entity, id.key, v}
+		return &metadatav1.Record{Kind: &metadatav1.Record_ClientQuota{ClientQuota: q.Record()}}
+	},
+	parse: func(r *metadatav1.Record) (quotaID, float64, error) {
+		q, set, err := quotaFromRecord(r.GetClientQuota())
+		if err == nil && !set {
+			err = fmt.Errorf("quota %s has no value", q.Key)
 		}
-	}
-	return nil
-}
-
-// quotaEntities returns the distinct entities of ids, sorted.
-func quotaEntities(ids map[quotaID]struct{}) []QuotaEntity {
-	list := make([]QuotaEntity, 0, len(ids))
-	for id := range ids {
-		list = append(list, id.entity)
-	}
-	slices.SortFunc(list, compareEntities)
-	return slices.Compact(list)
-}
-
-func compareEntities(a, b QuotaEntity) int {
-	return compareQuotaIDs(quotaID{entity: a}, quotaID{entity: b})
+		return q.id(), q.Value, err
+	},
+	line: func(id quotaID, v float64) string { return fmt.Sprintf("quota of %s %s=%v", id.entity, id.key, v) },
 }

@@ -9,7 +9,11 @@ import (
 // recordKinds describes the oneof Record.kind.
 var recordKinds protoreflect.OneofDescriptor = (*metadatav1.Record)(nil).ProtoReflect().Descriptor().Oneofs().ByName("kind")
 
-var partitionChangeKind = uint32(recordKinds.Fields().ByName("partition_change").Number())
+var partitionChangeKind = recordKindNamed("partition_change")
+
+func recordKindNamed(field protoreflect.Name) uint32 {
+	return uint32(recordKinds.Fields().ByName(field).Number())
+}
 
 // recordKind returns the field number of the record's kind, or 0 if the kind is missing or unknown.
 func recordKind(r *metadatav1.Record) uint32 {

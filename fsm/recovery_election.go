@@ -4,7 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
+
+	"github.com/benbjohnson/immutable"
 
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -124,14 +127,27 @@ func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 	return nil
 }
 
-// checkRecoveries checks that every recovery election is valid and matches its partition.
-func checkRecoveries(img *Image) *Violation {
-	for id, e := range img.RecoveryElections() {
-		if v := checkRecovery(img, id, e); v != nil {
-			return v
+// recoveryTable needs no limit, because a partition has at most one election.
+var recoveryTable = &table[PartitionID, *RecoveryElection]{
+	name: "recovery elections", limit: math.MaxInt, compare: PartitionID.Compare, field: "recovery_elected",
+	in:      func(img *Image) **immutable.SortedMap[PartitionID, *RecoveryElection] { return &img.recoveries },
+	changed: func(d *Delta) *[]PartitionID { return &d.Recoveries },
+	sum:     func(id PartitionID, e *RecoveryElection) sum { return e.sum(id) },
+	record: func(id PartitionID, e *RecoveryElection) *metadatav1.Record {
+		return &metadatav1.Record{Kind: &metadatav1.Record_RecoveryElected{RecoveryElected: e.Record(id)}}
+	},
+	parse: func(r *metadatav1.Record) (PartitionID, *RecoveryElection, error) {
+		topic, err := requireUUID("topic id", r.GetRecoveryElected().GetTopicId())
+		if err != nil {
+			return PartitionID{}, nil, err
 		}
-	}
-	return nil
+		e, err := recoveryFromRecord(r.GetRecoveryElected())
+		return PartitionID{Topic: topic, Partition: r.GetRecoveryElected().GetPartitionId()}, e, err
+	},
+	fits: checkRecovery,
+	line: func(id PartitionID, e *RecoveryElection) string {
+		return fmt.Sprintf("recovery of %s-%d %s", id.Topic, id.Partition, e)
+	},
 }
 
 func checkRecovery(img *Image, id PartitionID, e *RecoveryElection) *Violation {
@@ -159,11 +175,5 @@ func (img *Image) NumRecoveryElections() int { return img.recoveries.Len() }
 
 // RecoveryElections yields the recovery elections by topic id and partition.
 func (img *Image) RecoveryElections() iter.Seq2[PartitionID, *RecoveryElection] {
-	return func(yield func(PartitionID, *RecoveryElection) bool) {
-		for it := img.recoveries.Iterator(); !it.Done(); {
-			if id, e, _ := it.Next(); !yield(id, e) {
-				return
-			}
-		}
-	}
+	return sortedPairs(img.recoveries)
 }

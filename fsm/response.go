@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -75,10 +75,6 @@ func (a *StoredResponse) sum() sum {
 	return c.sum()
 }
 
-func (a *StoredResponse) equal(b *StoredResponse) bool {
-	return a.RequestID == b.RequestID && a.Kind == b.Kind && a.Offset == b.Offset && bytes.Equal(a.Body, b.Body)
-}
-
 // requestAnswered stores a response and evicts the oldest one if there are too many.
 //
 // The record is in the same batch as the change, so either both take effect or neither does. Eviction goes by count
@@ -94,37 +90,34 @@ func (f *fold) requestAnswered(r *metadatav1.RequestAnswered) error {
 	if _, twice := f.img.StoredResponse(a.RequestID, a.Kind); twice {
 		return violation(0, "stored response", "request %s already has a response", a.RequestID)
 	}
-	f.add(a.sum())
-	f.img.responses = f.img.responses.Set(a.Offset, a)
-	f.answered = true
-	if f.img.responses.Len() <= maxStoredResponses {
-		return nil
+	if f.img.responses.Len() >= maxStoredResponses {
+		oldest, _, _ := f.img.responses.Iterator().Next()
+		responseTable.delete(f, oldest)
 	}
-	offset, oldest, _ := f.img.responses.Iterator().Next()
-	f.remove(oldest.sum())
-	f.img.responses = f.img.responses.Delete(offset)
-	return nil
+	return responseTable.set(f, a.Offset, a)
 }
 
-func checkResponses(img *Image) *Violation {
-	if img.responses.Len() > maxStoredResponses {
-		return violation(20, "stored responses", "count %d exceeds the limit of %d", img.responses.Len(), maxStoredResponses)
-	}
-	for it := img.responses.Iterator(); !it.Done(); {
-		offset, a, _ := it.Next()
-		read, err := responseFromRecord(a.Record(), a.Offset)
-		if err != nil || a.Offset != offset || offset < 0 || offset >= img.nextOffset || !read.equal(a) {
-			return violation(0, "stored response", "invalid response under metadata offset %d (its own offset is %d): %v", offset, a.Offset, err)
+var responseTable = &table[int64, *StoredResponse]{
+	name: "stored responses", limit: maxStoredResponses, private: true, compare: cmp.Compare[int64],
+	field:   "request_answered",
+	in:      func(img *Image) **immutable.SortedMap[int64, *StoredResponse] { return &img.responses },
+	changed: func(d *Delta) *[]int64 { return &d.responses },
+	sum:     func(_ int64, a *StoredResponse) sum { return a.sum() },
+	record: func(_ int64, a *StoredResponse) *metadatav1.Record {
+		return &metadatav1.Record{Kind: &metadatav1.Record_RequestAnswered{RequestAnswered: a.Record()}}
+	},
+	parse: func(r *metadatav1.Record) (int64, *StoredResponse, error) {
+		offset := r.GetRequestAnswered().GetMetadataOffset()
+		a, err := responseFromRecord(r.GetRequestAnswered(), offset)
+		return offset, a, err
+	},
+	fits: func(img *Image, offset int64, _ *StoredResponse) *Violation {
+		if offset < 0 || offset >= img.nextOffset {
+			return violation(0, "stored response", "metadata offset %d is not in the past", offset)
 		}
-	}
-	return nil
-}
-
-func newResponses() *immutable.SortedMap[int64, *StoredResponse] {
-	return immutable.NewSortedMap[int64, *StoredResponse](nil)
-}
-
-func sameResponses(old, now *Image) bool {
-	_, same := sameMaps(old.responses, now.responses, func(a, b *StoredResponse) bool { return a == b || a.equal(b) })
-	return same
+		return nil
+	},
+	line: func(offset int64, a *StoredResponse) string {
+		return fmt.Sprintf("answer at %d to %s %s, %d bytes", offset, a.Kind, a.RequestID, len(a.Body))
+	},
 }

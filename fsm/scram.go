@@ -7,6 +7,8 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/benbjohnson/immutable"
+
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -60,9 +62,6 @@ type ScramID struct {
 
 // String returns the user and the mechanism.
 func (id ScramID) String() string { return fmt.Sprintf("%s of user %s", id.Mechanism, id.User) }
-
-// byScram orders credentials by user and mechanism.
-var byScram = compareFunc[ScramID](compareScramIDs)
 
 func compareScramIDs(a, b ScramID) int {
 	return cmp.Or(strings.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
@@ -145,33 +144,40 @@ func (f *fold) userScramCredential(r *metadatav1.UserScramCredential) error {
 	if err != nil {
 		return violation(0, "SCRAM credential", "%v", err)
 	}
-	if old, ok := f.img.scram.Get(c.ScramID); ok {
-		f.remove(old.sum())
-	}
-	put(&f.security.scram, c.ScramID, struct{}{})
-	f.add(c.sum())
-	f.img.scram = f.img.scram.Set(c.ScramID, c)
-	return tooMany("SCRAM credentials", f.img.scram.Len(), MaxScramCredentials)
+	return scramTable.set(f, c.ScramID, c)
 }
 
 func (f *fold) removeUserScramCredential(r *metadatav1.RemoveUserScramCredential) error {
 	id := ScramID{r.GetName(), ScramMechanism(r.GetMechanism())}
-	c, exists := f.img.scram.Get(id)
-	if !exists {
+	if !scramTable.delete(f, id) {
 		return violation(0, "SCRAM credential", "there is no %s", id)
 	}
-	put(&f.security.scram, id, struct{}{})
-	f.remove(c.sum())
-	f.img.scram = f.img.scram.Delete(id)
 	return nil
 }
 
-func checkScram(img *Image) *Violation {
-	for it := img.scram.Iterator(); !it.Done(); {
-		id, c, _ := it.Next()
-		if read, err := scramFromRecord(c.Record()); err != nil || read != c || c.ScramID != id {
-			return violation(0, id.String(), "is not well formed: %v", err)
+var scramTable = &table[ScramID, ScramCredential]{
+	name: "SCRAM credentials", limit: MaxScramCredentials, private: true, compare: compareScramIDs,
+	field:   "user_scram_credential",
+	in:      func(img *Image) **immutable.SortedMap[ScramID, ScramCredential] { return &img.scram },
+	changed: func(d *Delta) *[]ScramID { return &d.Security.ScramCredentials },
+	sum:     func(_ ScramID, c ScramCredential) sum { return c.sum() },
+	record: func(_ ScramID, c ScramCredential) *metadatav1.Record {
+		return &metadatav1.Record{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: c.Record()}}
+	},
+	parse: func(r *metadatav1.Record) (ScramID, ScramCredential, error) {
+		c, err := scramFromRecord(r.GetUserScramCredential())
+		return c.ScramID, c, err
+	},
+	line: func(_ ScramID, c ScramCredential) string { return "credential " + c.String() },
+	change: func(w *changeWalk, id ScramID, a, b ScramCredential) { // never with salts or keys
+		switch {
+		case a == b:
+		case a == ScramCredential{}:
+			w.setting("SCRAM credential", id.String(), "credential", "", fmt.Sprintf("%d iterations", b.Iterations))
+		case b == ScramCredential{}:
+			w.setting("SCRAM credential", id.String(), "credential", fmt.Sprintf("%d iterations", a.Iterations), "")
+		default:
+			w.setting("SCRAM credential", id.String(), "credential", "set", "replaced")
 		}
-	}
-	return tooManyOf("SCRAM credentials", img.scram.Len(), MaxScramCredentials)
+	},
 }

@@ -264,11 +264,6 @@ func TestACLWords(t *testing.T) {
 }
 
 func TestManySecurityObjectsAreRefused(t *testing.T) {
-	for want, limit := range map[string]int{"acls": MaxACLs, "scram": MaxScramCredentials, "tokens": MaxTokens} {
-		if tooMany(want, limit, limit) != nil || tooMany(want, limit+1, limit) == nil {
-			t.Errorf("the bound of %s is not %d", want, limit)
-		}
-	}
 	w := newWorld(t)
 	w.claim(101, 1)
 	for what, spoil := range map[string]func(record){

@@ -103,7 +103,8 @@ func snapshotKinds() []string {
 		f := recordKinds.Fields().Get(i)
 		m := (&metadatav1.Record{}).ProtoReflect()
 		m.Set(f, m.NewField(f))
-		if _, err := objectFromRecord(m.Interface().(*metadatav1.Record)); err == nil || !strings.Contains(err.Error(), "is not allowed in a snapshot") {
+		_, err := newSnapshotStream(nil).decode(m.Interface().(*metadatav1.Record), uint32(f.Number()))
+		if err == nil || !strings.Contains(err.Error(), "is not allowed in a snapshot") {
 			kinds = append(kinds, string(f.Message().Name()))
 		}
 	}

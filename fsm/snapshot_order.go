@@ -23,11 +23,11 @@ type position struct {
 	id       int64
 	resource ConfigResource
 	key      string
-	quota    quotaID
 }
 
 func comparePositions(a, b position) int {
-	return cmp.Or(cmp.Compare(a.rank, b.rank), compareResources(a.resource, b.resource), cmp.Compare(a.key, b.key), cmp.Compare(a.id, b.id), compareQuotaIDs(a.quota, b.quota))
+	return cmp.Or(cmp.Compare(a.rank, b.rank), compareResources(a.resource, b.resource),
+		cmp.Compare(a.key, b.key), cmp.Compare(a.id, b.id))
 }
 
 func (o *recordOrder) next(r *metadatav1.Record) error {
@@ -36,7 +36,7 @@ func (o *recordOrder) next(r *metadatav1.Record) error {
 		return err
 	}
 	if comparePositions(o.at, p) >= 0 {
-		return fmt.Errorf("record of kind %d is out of order or a duplicate", recordKind(r))
+		return errOutOfOrder(recordKind(r))
 	}
 	o.at = p
 	return nil
@@ -48,14 +48,31 @@ func (o *recordOrder) nextPartition(id int32) error {
 		return errors.New("partition record without a preceding topic record")
 	}
 	if int64(id) <= o.at.id {
-		return fmt.Errorf("record of kind %d is out of order or a duplicate", partitionKind)
+		return errOutOfOrder(partitionKind)
 	}
 	o.at.id = int64(id)
 	return nil
 }
 
-// topicRank is the rank of topics and partitions.
-const topicRank = 3
+// nextOfTable is like next for a record of table number i. The table's reader checks the order of its keys.
+func (o *recordOrder) nextOfTable(i int, kind uint32) error {
+	if o.at.rank > firstTableRank+i {
+		return errOutOfOrder(kind)
+	}
+	o.at = position{rank: firstTableRank + i}
+	return nil
+}
+
+func errOutOfOrder(kind uint32) error {
+	return fmt.Errorf("record of kind %d is out of order or a duplicate", kind)
+}
+
+const (
+	// topicRank is the rank of topics and partitions.
+	topicRank = 3
+	// firstTableRank is the rank of tables[0].
+	firstTableRank = 6
+)
 
 // position returns a record's sort key. Ranks start at 1, so the zero position sorts first.
 func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
@@ -77,24 +94,7 @@ func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
 		return position{rank: 4, resource: ConfigResource{Type: c.GetResourceType(), Name: c.GetResourceName()}, key: c.GetKey()}, nil
 	case *metadatav1.Record_ProducerIds:
 		return position{rank: 5}, nil
-	case *metadatav1.Record_RecoveryElected:
-		e := k.RecoveryElected
-		return position{rank: 6, key: string(e.GetTopicId()), id: int64(e.GetPartitionId())}, nil
-	case *metadatav1.Record_FeatureLevel:
-		return position{rank: 7, key: k.FeatureLevel.GetName()}, nil
-	case *metadatav1.Record_ClientQuota:
-		entity, err := QuotaEntityFromProto(k.ClientQuota.GetEntity())
-		return position{rank: 8, quota: quotaID{entity, k.ClientQuota.GetKey()}}, err
-	case *metadatav1.Record_RequestAnswered:
-		return position{rank: 9, id: k.RequestAnswered.GetMetadataOffset()}, nil
-	case *metadatav1.Record_QuorumVoter:
-		return position{rank: 13, id: int64(k.QuorumVoter.GetNodeId())}, nil
-	case *metadatav1.Record_BalanceMark:
-		return markPosition(k.BalanceMark), nil
 	default:
-		if p, ok := securityPosition(r); ok {
-			return p, nil
-		}
 		return position{}, fmt.Errorf("record kind %d is not allowed in a snapshot", recordKind(r))
 	}
 }

@@ -26,7 +26,11 @@ func loadSnapshot(r io.Reader) (*Image, error) {
 	if err := readFrames(r, s); err != nil {
 		return nil, err
 	}
-	return l.image(s.guard, s.objects), nil
+	img := l.image(s.guard, s.objects)
+	for _, t := range s.tables {
+		t.store(img)
+	}
+	return img, nil
 }
 
 // readFrames passes all frames to s, and checks that the input ends after the trailer.
@@ -103,10 +107,6 @@ func (l loader) load(o *snapshotObject) error {
 	switch {
 	case o.controller != nil:
 		l.controllers.Set(o.controller.ID, o.controller)
-	case o.mark != nil:
-		l.marks.Set(o.mark.MarkKey, *o.mark)
-	case o.voter != nil:
-		l.voters.Set(o.voter.ID, o.voter)
 	case o.broker != nil:
 		l.brokers.Set(o.broker.ID, o.broker)
 	case o.partition != nil:
@@ -115,16 +115,6 @@ func (l loader) load(o *snapshotObject) error {
 		return l.loadTopic(o.id.Topic, o.topic)
 	case o.entry != nil:
 		l.addConfig(o.resource, *o.entry)
-	case o.recovery != nil:
-		l.recoveries.Set(o.id, o.recovery)
-	case o.feature != "":
-		l.features.Set(o.feature, o.level)
-	case o.quota != nil:
-		l.quotas.Set(o.quota.id(), o.quota.Value)
-	case o.response != nil:
-		l.responses.Set(o.response.Offset, o.response)
-	default:
-		l.security.load(o)
 	}
 	return nil
 }

@@ -36,6 +36,9 @@ type snapshotStream struct {
 	guard   guard
 	objects sum
 	counts  map[uint32]uint64
+	// tables has a reader for each table, and tableKinds the kind of its records. They keep the objects if load is set.
+	tables     []tableReader
+	tableKinds []uint32
 	// partitions and object are reused for every partition record.
 	partitions partitionReader
 	object     snapshotObject
@@ -46,7 +49,12 @@ type snapshotStream struct {
 }
 
 func newSnapshotStream(load func(*snapshotObject) error) *snapshotStream {
-	return &snapshotStream{load: load, counts: make(map[uint32]uint64)}
+	s := &snapshotStream{load: load, counts: make(map[uint32]uint64)}
+	for _, t := range tables {
+		kind, reader := t.newReader(load != nil)
+		s.tableKinds, s.tables = append(s.tableKinds, kind), append(s.tables, reader)
+	}
+	return s
 }
 
 // frame processes the next frame. The caller has verified its checksum.
@@ -154,11 +162,23 @@ func (s *snapshotStream) encodedRecord(b []byte) error {
 	return s.record(r)
 }
 
-func (s *snapshotStream) record(r *metadatav1.Record) error {
-	if err := s.order.next(r); err != nil {
-		return err
+// decode checks the order of a record and converts it.
+func (s *snapshotStream) decode(r *metadatav1.Record, kind uint32) (o snapshotObject, err error) {
+	if i := slices.Index(s.tableKinds, kind); i >= 0 {
+		if err = s.order.nextOfTable(i, kind); err == nil {
+			o.sum, err = s.tables[i].read(r)
+		}
+		return o, err
 	}
-	o, err := objectFromRecord(r)
+	if err := s.order.next(r); err != nil {
+		return o, err
+	}
+	return objectFromRecord(r)
+}
+
+func (s *snapshotStream) record(r *metadatav1.Record) error {
+	kind := recordKind(r)
+	o, err := s.decode(r, kind)
 	if err != nil {
 		return err
 	}
@@ -166,7 +186,7 @@ func (s *snapshotStream) record(r *metadatav1.Record) error {
 		o.sum = o.partition.sum(o.id)
 	}
 	s.objects = s.objects.add(o.sum)
-	s.counts[recordKind(r)]++
+	s.counts[kind]++
 	s.guard.nextProducerID = max(s.guard.nextProducerID, o.nextProducerID)
 	if s.measure != nil {
 		s.measure(r, &o)

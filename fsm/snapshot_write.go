@@ -35,17 +35,8 @@ func WriteSnapshot(img *Image, w io.Writer) error {
 	s.registrations(img)
 	s.topics(img)
 	s.settings(img)
-	s.recoveries(img)
-	s.featuresQuotasResponses(img)
-	s.security(img)
-	for v := range img.QuorumVoters() {
-		s.record(v.Record())
-	}
-	for d := range img.Denials() {
-		s.record(&metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: d.Record()}})
-	}
-	for m := range sortedValues(img.marks) {
-		s.record(m.Record())
+	for _, t := range tables {
+		t.write(s, img)
 	}
 	s.flush()
 	s.frame(trailerFrame, s.trailer(img))
@@ -169,24 +160,6 @@ func (s *snapshotWriter) settings(img *Image) {
 		s.record(&metadatav1.Record{Kind: &metadatav1.Record_ProducerIds{ProducerIds: &metadatav1.ProducerIDs{
 			BrokerId: -1, BrokerEpoch: -1, NextProducerId: img.nextProducerID,
 		}}})
-	}
-}
-
-func (s *snapshotWriter) recoveries(img *Image) {
-	for id, e := range img.RecoveryElections() {
-		s.record(&metadatav1.Record{Kind: &metadatav1.Record_RecoveryElected{RecoveryElected: e.Record(id)}})
-	}
-}
-
-func (s *snapshotWriter) featuresQuotasResponses(img *Image) {
-	for name, level := range img.FeatureLevels() {
-		s.record(&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: name, Level: level}}})
-	}
-	for q := range img.Quotas() {
-		s.record(&metadatav1.Record{Kind: &metadatav1.Record_ClientQuota{ClientQuota: q.Record()}})
-	}
-	for a := range img.StoredResponses() {
-		s.record(&metadatav1.Record{Kind: &metadatav1.Record_RequestAnswered{RequestAnswered: a.Record()}})
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/benbjohnson/immutable"
+
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -126,16 +128,10 @@ func (f *fold) delegationToken(r *metadatav1.DelegationToken) error {
 	if err != nil {
 		return violation(0, "delegation token", "%v", err)
 	}
-	if old, ok := f.img.tokens.Get(t.ID); ok {
-		if !old.renewedAs(t) {
-			return violation(0, "delegation token", "only the expiry may change, but {%s} became {%s}", old, t)
-		}
-		f.remove(old.sum())
+	if old, ok := f.img.tokens.Get(t.ID); ok && !old.renewedAs(t) {
+		return violation(0, "delegation token", "only the expiry may change, but {%s} became {%s}", old, t)
 	}
-	put(&f.security.tokens, t.ID, struct{}{})
-	f.add(t.sum())
-	f.img.tokens = f.img.tokens.Set(t.ID, t)
-	return tooMany("delegation tokens", f.img.tokens.Len(), MaxTokens)
+	return tokenTable.set(f, t.ID, t)
 }
 
 // renewedAs reports whether only the expiry differs.
@@ -145,22 +141,26 @@ func (t *Token) renewedAs(now *Token) bool {
 }
 
 func (f *fold) removeDelegationToken(r *metadatav1.RemoveDelegationToken) error {
-	t, exists := f.img.tokens.Get(r.GetTokenId())
-	if !exists {
+	if !tokenTable.delete(f, r.GetTokenId()) {
 		return violation(0, "delegation token", "there is no token %.60q", r.GetTokenId())
 	}
-	put(&f.security.tokens, t.ID, struct{}{})
-	f.remove(t.sum())
-	f.img.tokens = f.img.tokens.Delete(t.ID)
 	return nil
 }
 
-func checkTokens(img *Image) *Violation {
-	for it := img.tokens.Iterator(); !it.Done(); {
-		id, t, _ := it.Next()
-		if _, err := tokenFromRecord(t.Record()); err != nil || t.ID != id {
-			return violation(0, "delegation token "+id, "%s: %v", t, err)
-		}
-	}
-	return tooManyOf("delegation tokens", img.tokens.Len(), MaxTokens)
+var tokenTable = &table[string, *Token]{
+	name: "delegation tokens", limit: MaxTokens, private: true, compare: byName, field: "delegation_token",
+	in:      func(img *Image) **immutable.SortedMap[string, *Token] { return &img.tokens },
+	changed: func(d *Delta) *[]string { return &d.Security.Tokens },
+	sum:     func(_ string, t *Token) sum { return t.sum() },
+	record: func(_ string, t *Token) *metadatav1.Record {
+		return &metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: t.Record()}}
+	},
+	parse: func(r *metadatav1.Record) (string, *Token, error) {
+		t, err := tokenFromRecord(r.GetDelegationToken())
+		return t.ID, t, err
+	},
+	line: func(_ string, t *Token) string { return t.String() },
+	change: func(w *changeWalk, id string, a, b *Token) {
+		w.setting("delegation token", id, "token", orNothing(a), orNothing(b))
+	},
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/benbjohnson/immutable"
+
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -84,13 +86,6 @@ func (v *QuorumVoter) sum() sum {
 	return newCanonical(buf[:], voterObject).int32(v.ID).uuid(v.DirectoryID).string(v.Address).sum()
 }
 
-func (v *QuorumVoter) word() string {
-	if v == nil {
-		return ""
-	}
-	return v.String()
-}
-
 // quorumVoter sets the target of a node id. A removal also deletes the node's registration, so that brokers stop
 // dialing it.
 func (f *fold) quorumVoter(r *metadatav1.QuorumVoter) error {
@@ -98,26 +93,22 @@ func (f *fold) quorumVoter(r *metadatav1.QuorumVoter) error {
 	if err != nil {
 		return violation(0, controllerName(r.GetNodeId()), "%v", err)
 	}
-	if old, ok := f.img.voters.Get(v.ID); ok {
-		f.remove(old.sum())
-	}
-	f.add(v.sum())
-	f.img.voters = f.img.voters.Set(v.ID, v)
-	put(&f.voters, v.ID, struct{}{})
 	if registered, ok := f.img.controllers.Get(v.ID); ok && v.Removed() {
 		f.remove(registered.sum())
 		f.img.controllers = f.img.controllers.Delete(v.ID)
 		put(&f.controllers, v.ID, struct{}{})
 	}
-	if tooMany := checkVoterCount(f.img); tooMany != nil {
-		return tooMany
-	}
-	return nil
+	return voterTable.set(f, v.ID, v)
 }
 
-func checkVoterCount(img *Image) *Violation {
-	if n := img.voters.Len(); n > MaxQuorumVoters {
-		return violation(20, "quorum voters", "count %d exceeds the limit of %d", n, MaxQuorumVoters)
-	}
-	return nil
+var voterTable = &table[int32, *QuorumVoter]{
+	name: "quorum voters", limit: MaxQuorumVoters, compare: byID, field: "quorum_voter",
+	in:      func(img *Image) **immutable.SortedMap[int32, *QuorumVoter] { return &img.voters },
+	changed: func(d *Delta) *[]int32 { return &d.Voters },
+	sum:     func(_ int32, v *QuorumVoter) sum { return v.sum() },
+	record:  func(_ int32, v *QuorumVoter) *metadatav1.Record { return v.Record() },
+	parse: func(r *metadatav1.Record) (int32, *QuorumVoter, error) {
+		v, err := voterFromRecord(r.GetQuorumVoter())
+		return r.GetQuorumVoter().GetNodeId(), v, err
+	},
 }

@@ -7,6 +7,7 @@ import (
 	"go/token"
 	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -143,14 +144,30 @@ func switches(t *testing.T, path string) map[string][]string {
 	return found
 }
 
+// tableKinds returns the kinds that the tables of fsm store in a snapshot.
+func tableKinds(t *testing.T) (list []string) {
+	t.Helper()
+	files, _ := filepath.Glob("../fsm/*.go") // the pattern is valid
+	fields := (&metadatav1.Record{}).ProtoReflect().Descriptor().Fields()
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile(`\sfield: +"(\w+)",`).FindAllSubmatch(source, -1) {
+			list = append(list, string(fields.ByName(protoreflect.Name(m[1])).Message().Name()))
+		}
+	}
+	return list
+}
+
 // messageOfCase is the name of the message of a generated oneof wrapper: protoc-gen-go names that after the field.
 func messageOfCase(name string) string { return strings.Replace(name, "Ids", "IDs", 1) }
 
 // Each record kind must be handled by the fold, the delta and the snapshot, or be listed as an exception.
 func TestEveryKindIsFolded(t *testing.T) {
-	cases := switches(t, "../fsm/fold.go")
-	folded := sorted(slices.Concat(cases["record"], cases["securityRecord"]))
-	inSnapshot := sorted(switches(t, "../fsm/snapshot_object.go")["objectFromRecord"])
+	folded := sorted(append(switches(t, "../fsm/fold.go")["record"], switches(t, "../fsm/kinds.go")["tableRecord"]...))
+	inSnapshot := sorted(append(switches(t, "../fsm/snapshot_object.go")["objectFromRecord"], tableKinds(t)...))
 	deltas := deltaKinds(t)
 	for number, kind := range kinds() {
 		if !slices.Contains(folded, kind) {
