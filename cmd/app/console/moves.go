@@ -24,7 +24,7 @@ func (c *Console) runningMoves(r *request) []runningMove {
 	if len(moves) == 0 {
 		return rows
 	}
-	copied := c.measureMoves(r, moves)
+	copied := measureMoves(r, c.cluster, moves)
 	for _, m := range moves {
 		row := runningMove{Move: m, Copied: copied[inspect.PartitionID{Topic: m.Topic, Partition: m.Partition}]}
 		for _, e := range r.moment.Changes(past.Query{Subject: past.Partition(m.Topic, m.Partition), UntilGap: true}).Events {
@@ -39,13 +39,13 @@ func (c *Console) runningMoves(r *request) []runningMove {
 }
 
 // measureMoves omits the sizes that it cannot read. The verdict of the page already names a broker that does not respond.
-func (c *Console) measureMoves(r *request, shown []past.Move) map[inspect.PartitionID]string {
+func measureMoves(r *request, cluster *inspect.Cluster, shown []past.Move) map[inspect.PartitionID]string {
 	facts := explain.Facts{Image: r.Image}
 	return fetch(r, "moves", measureAge(len(shown)), func(ctx context.Context) (map[inspect.PartitionID]string, error) {
 		moves := slices.DeleteFunc(inspect.MovesOf(facts), func(m inspect.Move) bool {
 			return !slices.ContainsFunc(shown, func(s past.Move) bool { return s.Topic == m.Topic && s.Partition == m.Partition })
 		})
-		c.cluster.MeasureMoves(ctx, facts, moves)
+		cluster.MeasureMoves(ctx, facts, moves)
 		copied := map[inspect.PartitionID]string{}
 		for _, m := range moves {
 			if share, total := m.Progress(); total != "" {

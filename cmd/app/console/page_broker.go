@@ -56,8 +56,8 @@ func (c *Console) brokerPage(r *request) (*view, error) {
 	if b.Fenced {
 		down = exit.Failed("", "broker %d is fenced, so it cannot report the values of its file", id)
 	}
-	progress, configs := c.fetchProgress(r), fetchConfigs(r, fsm.BrokerResource(fmt.Sprint(id)), down)
-	measured := c.measureBroker(r, b)
+	progress, configs := fetchProgress(r, c.cluster), fetchConfigs(r, fsm.BrokerResource(fmt.Sprint(id)), down)
+	measured := measureBroker(r, c.cluster, b)
 	c.awaitAdvice(r)
 	d := memo(r, fmt.Sprint("broker ", id), func() inspect.BrokerDetails { return inspect.BrokerOf(r.Image, b) })
 	d.CopyMeasures(measured.Value.Value.Broker)
@@ -89,18 +89,18 @@ func (c *Console) brokerPage(r *request) (*view, error) {
 // replicaRowsMax is short, so that the configuration below the replicas is easy to find.
 const replicaRowsMax = 20
 
-func (c *Console) measureBroker(r *request, b *fsm.Broker) part[inspect.Result[inspect.BrokerDetails]] {
+func measureBroker(r *request, cluster *inspect.Cluster, b *fsm.Broker) part[inspect.Result[inspect.BrokerDetails]] {
 	img := r.Image
 	return fetch(r, fmt.Sprint(b.ID), measureAge(img.NumReplicasOf(b.ID)), func(ctx context.Context) (inspect.Result[inspect.BrokerDetails], error) {
 		list := []inspect.BrokerDetails{inspect.BrokerOf(img, b)}
-		warnings := c.cluster.MeasureBrokers(ctx, img, list)
+		warnings := cluster.MeasureBrokers(ctx, img, list)
 		return inspect.Result[inspect.BrokerDetails]{Value: list[0], Warnings: warnings}, nil
 	})()
 }
 
-func (c *Console) fetchProgress(r *request) func() part[doctor.Progress] {
+func fetchProgress(r *request, cluster *inspect.Cluster) func() part[doctor.Progress] {
 	return fetch(r, "progress", 2*time.Second, func(ctx context.Context) (doctor.Progress, error) {
-		return doctor.ReadProgress(ctx, c.cluster)
+		return doctor.ReadProgress(ctx, cluster)
 	})
 }
 

@@ -232,12 +232,12 @@ func (c *Console) brokersOnlyPage(r *request) *view {
 		Topics part[[]string] `json:"topics"`
 		Pager  pager          `json:"topics_page"`
 	}
-	data.Topics = c.topicNames(r)()
+	data.Topics = topicNames(r, c.cluster)()
 	data.Topics.Value, data.Pager = paginate(r, data.Topics.Value, overviewTopics)
 	return &view{Title: "Overview", Data: data, template: "overview_brokers"}
 }
 
 // topicNames returns the sorted names of the topics from the brokers.
-func (c *Console) topicNames(r *request) func() part[[]string] {
-	return fetch(r, "topic names", 30*time.Second, c.cluster.TopicNames)
+func topicNames(r *request, cluster *inspect.Cluster) func() part[[]string] {
+	return fetch(r, "topic names", 30*time.Second, cluster.TopicNames)
 }

@@ -50,7 +50,7 @@ func (c *Console) partitionPage(r *request) (*view, error) {
 	if !ok {
 		return nil, notFound(fmt.Sprintf("its partitions are 0 to %d", t.Partitions-1), "topic %s has no partition %d%s", t.Name, n, thenOrNow(r))
 	}
-	measured := c.measureTopic(r, t.Topic, n)
+	measured := measureTopic(r, c.cluster, t.Topic, n)
 	c.awaitAdvice(r)
 	explained, err := c.past.Explain(r.moment, doctor.Question{Topic: t.Name, Partition: &n})
 	if err != nil {

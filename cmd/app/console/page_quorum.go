@@ -79,7 +79,7 @@ type quorumTwin struct {
 func (c *Console) quorumPage(r *request) (*view, error) {
 	terms := r.moment.Terms(termsMax)
 	data := quorumData{
-		Progress: c.fetchProgress(r)(), Offset: r.Offset, Epoch: r.Image.ControllerEpoch(), Verdict: c.currentVerdict(r, live.TermVerdict(r.moment)),
+		Progress: fetchProgress(r, c.cluster)(), Offset: r.Offset, Epoch: r.Image.ControllerEpoch(), Verdict: c.currentVerdict(r, live.TermVerdict(r.moment)),
 		Commands: []command{
 			{"Hand over to another voter", "skiff quorum transfer"}, {"Add a voter", "skiff quorum add ID@HOST:PORT"},
 			{"Replace a voter that has lost its disk", "skiff quorum replace ID"}, {"Save a snapshot of the metadata", "skiff snapshot save FILE"},

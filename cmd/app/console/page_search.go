@@ -36,7 +36,7 @@ func (c *Console) searchPage(r *request) (*view, error) {
 	if r.moment != nil {
 		s.addMetadata(r)
 	} else {
-		s.addNames("topic", c.topicNames(r)(), func(name string) string { return r.link("topics", name, "records") })
+		s.addNames("topic", topicNames(r, c.cluster)(), func(name string) string { return r.link("topics", name, "records") })
 	}
 	s.addNames("group", groups(), func(name string) string { return r.link("groups", name) })
 	exact := slices.DeleteFunc(slices.Clone(s.Results), func(found searchResult) bool { return !found.exact })

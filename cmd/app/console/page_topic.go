@@ -67,7 +67,7 @@ func (c *Console) topicPage(r *request) (*view, error) {
 		return nil, err
 	}
 	configs := fetchConfigs(r, fsm.TopicResource(t.Name), nil)
-	measured := c.measureTopic(r, t.Topic)
+	measured := measureTopic(r, c.cluster, t.Topic)
 	c.awaitAdvice(r)
 	examples := memo(r, "examples of "+t.Name, func() []fsm.Partition { return live.WorstPartitions(t) })
 	data := topicData{
@@ -102,12 +102,12 @@ type measuredTopic struct {
 }
 
 // measureTopic reads the given partitions, or all.
-func (c *Console) measureTopic(r *request, t *fsm.Topic, numbers ...int32) part[inspect.Result[measuredTopic]] {
+func measureTopic(r *request, cluster *inspect.Cluster, t *fsm.Topic, numbers ...int32) part[inspect.Result[measuredTopic]] {
 	first, _ := t.Partition(0)
 	img, age := r.Image, measureAge(cmp.Or(len(numbers), int(t.NumPartitions()))*len(first.Replicas))
 	return fetch(r, fmt.Sprint(t.ID(), numbers), age, func(ctx context.Context) (inspect.Result[measuredTopic], error) {
 		topics := []inspect.Topic{inspect.TopicOf(img, t, numbers...)}
-		warnings, err := c.cluster.MeasureTopics(ctx, img, topics)
+		warnings, err := cluster.MeasureTopics(ctx, img, topics)
 		return inspect.Result[measuredTopic]{Value: measuredTopic{topics[0], topics[0].Listed(), topics[0].Offsets()}, Warnings: warnings}, err
 	})()
 }

@@ -34,7 +34,7 @@ func topicRowOf(t past.TopicSummary, sizes inspect.ListedTopic) topicRow {
 }
 
 func (c *Console) topicsPage(r *request) (*view, error) {
-	measured := c.measureTopics(r)
+	measured := measureTopics(r, c.cluster)
 	c.awaitAdvice(r)
 	sizes := measured.Value.Value
 	data := topicsData{
@@ -74,7 +74,7 @@ func (c *Console) topicsPage(r *request) (*view, error) {
 }
 
 // measureTopics reads the sizes of all topics, because the list can be sorted by them.
-func (c *Console) measureTopics(r *request) part[inspect.Result[map[fsm.UUID]inspect.ListedTopic]] {
+func measureTopics(r *request, cluster *inspect.Cluster) part[inspect.Result[map[fsm.UUID]inspect.ListedTopic]] {
 	img := r.Image
 	return fetch(r, "topics", measureAge(replicasIn(img)), func(ctx context.Context) (result inspect.Result[map[fsm.UUID]inspect.ListedTopic], err error) {
 		var topics []inspect.Topic
@@ -83,7 +83,7 @@ func (c *Console) measureTopics(r *request) part[inspect.Result[map[fsm.UUID]ins
 			topics, ids = append(topics, inspect.TopicOf(img, t)), append(ids, t.ID())
 		}
 		result.Value = map[fsm.UUID]inspect.ListedTopic{}
-		result.Warnings, err = c.cluster.MeasureSizes(ctx, img, topics)
+		result.Warnings, err = cluster.MeasureSizes(ctx, img, topics)
 		for i, t := range topics {
 			result.Value[ids[i]] = t.Listed()
 		}
