@@ -5,9 +5,10 @@ import (
 	"os"
 
 	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/command"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon/quorumcmd"
 )
 
 func main() {
-	os.Exit(config.Report(os.Stderr, "quorumd", quorumcmd.Command().Execute()))
+	os.Exit(config.Report(os.Stderr, "quorumd", command.Of(quorumcmd.Program).Execute()))
 }

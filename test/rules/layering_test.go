@@ -111,6 +111,7 @@ var layers = []string{
 	"cmd/app/pipe",
 	"cmd/app/console/login",
 	"cmd/app/node/daemon",
+	"cmd/app/node/daemon/command",
 	"cmd/app/node/daemon/quorumcmd",
 	"cmd/app/node/daemon/brokercmd",
 	"cmd/quorumd",
@@ -175,6 +176,7 @@ type goPackage struct {
 	Name         string
 	Doc          string
 	Imports      []string
+	Deps         []string
 	TestImports  []string
 	XTestImports []string
 }
@@ -197,7 +199,7 @@ func (p goPackage) ours() []string {
 
 func listPackages(t *testing.T) []goPackage {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Doc,Imports,TestImports,XTestImports", "./...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Doc,Imports,Deps,TestImports,XTestImports", "./...")
 	cmd.Dir = root
 	out, err := cmd.Output()
 	if err != nil {
@@ -296,6 +298,35 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		if forbiddenImport(pkg, imported, false) == "" {
 			t.Errorf("%s may import %s", pkg, imported)
 		}
+	}
+}
+
+// notForUsersTests are the parts of the tools that skifftest does not need. Every user's test would compile them.
+var notForUsersTests = []string{
+	"cmd/app/cli", "cmd/app/console", "cmd/app/image", "cmd/app/inspect", "cmd/app/pipe", "cmd/app/profile",
+	"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kgo",
+}
+
+// toolsAmongDeps returns what a package imports of notForUsersTests, directly or through other packages.
+func toolsAmongDeps(p goPackage) []string {
+	return slices.DeleteFunc(slices.Clone(notForUsersTests), func(dir string) bool {
+		return !slices.ContainsFunc(p.Deps, func(dep string) bool {
+			return under(strings.TrimPrefix(dep, module+"/"), dir)
+		})
+	})
+}
+
+func TestSkifftestImportsNoTools(t *testing.T) {
+	found := map[string][]string{}
+	for _, p := range listPackages(t) {
+		found[p.layer()] = toolsAmongDeps(p)
+	}
+	if tools, listed := found["skifftest"]; !listed || len(tools) > 0 {
+		t.Errorf("skifftest is missing, or imports %v; `go list -deps ./skifftest` shows all its imports", tools)
+	}
+	// The rule must fail for skiff, which imports most of them only indirectly.
+	if tools := found["cmd/skiff"]; !slices.Equal(tools, notForUsersTests) {
+		t.Errorf("in cmd/skiff the rule finds only %v of %v", tools, notForUsersTests)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"path/filepath"
@@ -14,7 +15,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/group/state"
@@ -34,41 +34,29 @@ import (
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 )
 
-// Command returns the command brokerd. Its errors carry exit codes.
-func Command() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "brokerd",
-		Short: "Run one broker",
-		Long: `Run one broker. It needs an id, a data directory and the addresses of the quorum, which it joins by
+// Program is brokerd.
+var Program = daemon.Program{
+	Name:  "brokerd",
+	Short: "Run one broker",
+	Long: `Run one broker. It needs an id, a data directory and the addresses of the quorum, which it joins by
 itself. Brokers on one machine each need their own --listeners and --admin.`,
-		Example: `  skiff brokerd --node-id 1 --data-dir b1 --controllers 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
+	Example: `  skiff brokerd --node-id 1 --data-dir b1 --controllers 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
   skiff brokerd --config broker.properties`,
-		Args:          cobra.NoArgs,
-		Version:       daemon.Version(),
-		SilenceErrors: true,
-		SilenceUsage:  true,
+	Role: config.RoleBroker,
+	Run:  start,
+}
+
+func start(in config.Input, log io.Writer) error {
+	disk.SetPrivateUmask()
+	cfg, err := config.LoadBroker(in)
+	if err != nil {
+		return err
 	}
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
-	})
-	flags := config.AddFlags(cmd.Flags(), config.RoleBroker)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		disk.SetPrivateUmask()
-		in, err := flags.Input()
-		if err != nil {
-			return err
-		}
-		cfg, err := config.LoadBroker(in)
-		if err != nil {
-			return err
-		}
-		logger := cfg.Logging.Logger(cmd.ErrOrStderr(), "brokerd")
-		ctx, stop := daemon.Signals(logger)
-		defer stop()
-		daemon.LogWarnings(ctx, logger, daemon.CheckPlatform(cfg.LogDirs, cfg.Advertised...))
-		return daemon.Stay{Node: cfg.Node, Role: "broker", Logger: logger}.After(ctx, exitError(run(ctx, cfg, logger)))
-	}
-	return cmd
+	logger := cfg.Logging.Logger(log, "brokerd")
+	ctx, stop := daemon.Signals(logger)
+	defer stop()
+	daemon.LogWarnings(ctx, logger, daemon.CheckPlatform(cfg.LogDirs, cfg.Advertised...))
+	return daemon.Stay{Node: cfg.Node, Role: "broker", Logger: logger}.After(ctx, exitError(run(ctx, cfg, logger)))
 }
 
 // run starts the broker and its admin server, and returns when both have stopped.

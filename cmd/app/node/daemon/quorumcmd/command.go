@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"net"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
@@ -27,43 +27,31 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// Command returns the command quorumd. Its errors carry exit codes.
-func Command() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "quorumd",
-		Short: "Run one quorum node",
-		Long: `Run one quorum node. It needs an id and a data directory. New nodes wait until "skiff quorum init"
+// Program is quorumd.
+var Program = daemon.Program{
+	Name:  "quorumd",
+	Short: "Run one quorum node",
+	Long: `Run one quorum node. It needs an id and a data directory. New nodes wait until "skiff quorum init"
 forms a quorum of them. Nodes on one machine each need their own --listeners and --admin.`,
-		Example: `  skiff quorumd --node-id 101 --data-dir c1 --listeners CONTROLLER://127.0.0.1:7101 --admin= &
+	Example: `  skiff quorumd --node-id 101 --data-dir c1 --listeners CONTROLLER://127.0.0.1:7101 --admin= &
   skiff quorumd --node-id 102 --data-dir c2 --listeners CONTROLLER://127.0.0.1:7102 --admin= &
   skiff quorumd --node-id 103 --data-dir c3 --listeners CONTROLLER://127.0.0.1:7103 --admin= &
   skiff quorum init --voters 101@127.0.0.1:7101,102@127.0.0.1:7102,103@127.0.0.1:7103`,
-		Args:          cobra.NoArgs,
-		Version:       daemon.Version(),
-		SilenceErrors: true,
-		SilenceUsage:  true,
+	Role: config.RoleQuorum,
+	Run:  start,
+}
+
+func start(in config.Input, log io.Writer) error {
+	disk.SetPrivateUmask()
+	cfg, err := config.LoadQuorum(in)
+	if err != nil {
+		return err
 	}
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
-	})
-	flags := config.AddFlags(cmd.Flags(), config.RoleQuorum)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		disk.SetPrivateUmask()
-		in, err := flags.Input()
-		if err != nil {
-			return err
-		}
-		cfg, err := config.LoadQuorum(in)
-		if err != nil {
-			return err
-		}
-		logger := cfg.Logging.Logger(cmd.ErrOrStderr(), "quorumd").With("node", cfg.NodeID)
-		ctx, stop := daemon.Signals(logger)
-		defer stop()
-		daemon.LogWarnings(ctx, logger, daemon.CheckPlatform([]string{cfg.DataDir}, cfg.Advertised))
-		return stay(cfg, logger).After(ctx, exitError(run(ctx, cfg, logger)))
-	}
-	return cmd
+	logger := cfg.Logging.Logger(log, "quorumd").With("node", cfg.NodeID)
+	ctx, stop := daemon.Signals(logger)
+	defer stop()
+	daemon.LogWarnings(ctx, logger, daemon.CheckPlatform([]string{cfg.DataDir}, cfg.Advertised))
+	return stay(cfg, logger).After(ctx, exitError(run(ctx, cfg, logger)))
 }
 
 // run starts the quorum node and its admin server, and returns when both have stopped. It binds the ports first, so

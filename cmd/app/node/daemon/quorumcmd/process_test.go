@@ -19,6 +19,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/app/node/config"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/command"
 	"github.com/skiffmq/skiff/cmd/app/node/daemon/quorumcmd"
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/freeport"
@@ -33,7 +34,7 @@ const asQuorumd = "SKIFF_TEST_AS_QUORUMD"
 func TestMain(m *testing.M) {
 	if os.Getenv(asQuorumd) != "" {
 		os.Unsetenv(asQuorumd)
-		os.Exit(config.Report(os.Stderr, "quorumd", quorumcmd.Command().Execute()))
+		os.Exit(config.Report(os.Stderr, "quorumd", command.Of(quorumcmd.Program).Execute()))
 	}
 	os.Exit(m.Run())
 }
