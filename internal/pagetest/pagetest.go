@@ -74,11 +74,12 @@ func Header(titles ...string) string {
 	return "\n" + Row(titles...) + strings.Repeat("|---", len(titles)) + "|\n"
 }
 
-// Row returns a line of a table. The cells are plain text.
+// Row returns a line of a table. The cells are plain text. They get no padding, because `wc -w` would count each
+// bar as a word.
 func Row(cells ...string) string {
 	row := "|"
 	for _, cell := range cells {
-		row += " " + strings.ReplaceAll(Text(cell), "|", `\|`) + " |"
+		row += strings.ReplaceAll(Text(cell), "|", `\|`) + "|"
 	}
 	return row + "\n"
 }

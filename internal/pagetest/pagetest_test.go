@@ -23,7 +23,7 @@ func TestDriftIsFoundAndRewritten(t *testing.T) {
 }
 
 func TestRowsEscapeMarkdown(t *testing.T) {
-	if got, want := Row("a|b", "* or `*`"), "| a\\|b | \\* or `*` |\n"; got != want {
+	if got, want := Row("a|b", "* or `*`"), "|a\\|b|\\* or `*`|\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

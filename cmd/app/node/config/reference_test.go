@@ -27,7 +27,7 @@ func describeKey(k Key) string {
 	text := k.Doc
 	// The description of any other kind already has its format.
 	if want := k.kind.want; strings.Contains(want, "number") {
-		text += " The value is " + want + "."
+		text += " " + strings.ToUpper(want[:1]) + want[1:] + "."
 	}
 	if k.appliedBy != 0 {
 		text += " Only " + k.appliedBy.String() + " applies it."

@@ -93,7 +93,7 @@ func TestAlertsAndQueriesUseExistingMetrics(t *testing.T) {
 		if name == "kafka_exporter" || strings.HasSuffix(name, "*") {
 			continue // a program, or a prefix
 		}
-		if !strings.Contains(text, "\n| `"+strings.TrimSuffix(name, "_bucket")+"` |") {
+		if !strings.Contains(text, "\n|`"+strings.TrimSuffix(name, "_bucket")+"`|") {
 			t.Errorf("%s is not in the tables of docs/reference/metrics.md", name)
 		}
 	}
