@@ -50,7 +50,7 @@ type Node struct {
 	Cluster   string  `json:"-"`
 	Directory string  `json:"-"`
 	Voters    []Voter `json:"-"`
-	Learners  []Voter
+	learners  []Voter
 	LineageID fsm.LineageID `json:"-"`
 	Response  NodeResponse  `json:"-"`
 }
@@ -226,7 +226,7 @@ func (s *QuorumStatus) add(a NodeResponse) {
 		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive() && !s.isForeign(st), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
 		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(), Build: st.GetBuild(),
 		Cluster: st.GetPlan().GetClusterId(), Directory: DirectoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
-		Learners: votersOf(st.GetLearners()), Response: a,
+		learners: votersOf(st.GetLearners()), Response: a,
 	}
 	if n.State == "" {
 		n.State = strings.ToLower(strings.TrimPrefix(st.GetState().String(), "NODE_STATE_"))

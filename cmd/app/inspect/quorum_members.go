@@ -70,7 +70,7 @@ func (s *QuorumStatus) assignRoles() {
 		switch {
 		case slices.ContainsFunc(known.Voters, is):
 			n.Role = "voter"
-		case slices.ContainsFunc(known.Learners, is):
+		case slices.ContainsFunc(known.learners, is):
 			n.Role = "learner"
 		}
 		for _, m := range known.Response.Status.GetMembership().GetMembers() {

@@ -27,7 +27,7 @@ const (
 	groupsPerRequest = 500
 )
 
-// NewMonitor samples consumer groups. It keeps the last sample of each, so that the next one has a trend. It needs
+// Monitor samples consumer groups. It keeps the last sample of each, so that the next one has a trend. It needs
 // Describe on the groups and their topics, and Read on a topic for its lag in seconds. It is safe for concurrent use.
 type Monitor struct {
 	cluster *inspect.Cluster

@@ -1,4 +1,4 @@
-// Package past holds the recent history of a cluster's public metadata in memory. It does no I/O: inspect.View feeds a
+// Package past holds the recent history of a cluster's public metadata in memory. It does no I/O: live.View feeds a
 // [Builder], and each request reads one immutable [Moment].
 //
 // The history is a list of blocks. A block has an image at each end, and a step for each batch between them:
