@@ -22,7 +22,12 @@ import (
 	"github.com/skiffmq/skiff/cmd/app/cli/run"
 	"github.com/skiffmq/skiff/cmd/app/cli/security"
 	"github.com/skiffmq/skiff/cmd/app/cli/session"
+	"github.com/skiffmq/skiff/cmd/app/cli/voters"
 	"github.com/skiffmq/skiff/cmd/app/node/config"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/brokercmd"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/command"
+	"github.com/skiffmq/skiff/cmd/app/node/daemon/quorumcmd"
 	"github.com/skiffmq/skiff/cmd/app/text/advice"
 	"github.com/skiffmq/skiff/cmd/app/text/output"
 )
@@ -87,4 +92,52 @@ func refuseEmpty(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		refuseEmpty(sub)
 	}
+}
+
+// configCommand groups the commands for node configuration and for dynamic configs. check and print have one subcommand
+// per role, because the roles have different flags.
+func configCommand() *cobra.Command {
+	cmd := session.ParentCommand("config", "Check a node's configuration, or change topic, group and broker configs")
+	check := session.ParentCommand("check", "Validate a node's configuration without starting the node")
+	show := session.ParentCommand("print", "Print every config key of a node with its value and source")
+	for _, role := range []config.Role{config.RoleQuorum, config.RoleBroker} {
+		check.AddCommand(run.ConfigCheckCommand(role))
+		show.AddCommand(run.ConfigPrintCommand(role))
+	}
+	cmd.AddCommand(check, show)
+	cmd.AddCommand(data.ConfigCommands()...)
+	return cmd
+}
+
+func quorumCommand() *cobra.Command {
+	cmd := session.ParentCommand("quorum", "Initialise, inspect and manage the metadata quorum")
+	s := session.New(cmd)
+	cmd.AddCommand(voters.InitCommand(s), voters.StatusCommand(s), voters.TransferCommand(s))
+	cmd.AddCommand(voters.AddCommand(s), voters.ReplaceCommand(s), voters.RemoveCommand(s), voters.ApplyCommand(s))
+	cmd.AddCommand(voters.SetAddressCommand(s), restore.RejoinCommand(s))
+	cmd.AddCommand(restore.RecoverCommand(s), restore.AwaitingCommand(s), restore.ConfirmCommand(s))
+	return cmd
+}
+
+// daemons returns quorumd and brokerd as subcommands.
+func daemons() []*cobra.Command {
+	return []*cobra.Command{command.Of(quorumcmd.Program), command.Of(brokercmd.Program)}
+}
+
+func versionCommand() *cobra.Command {
+	format := output.Table
+	cmd := &cobra.Command{
+		Use: "version", Short: "Print the version and build information", Args: session.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			info := daemon.ReadBuildInfo()
+			table := output.Rows{}
+			table.Add("version", info.Version)
+			table.Add("revision", info.Revision)
+			table.Add("go", info.Go)
+			table.Add("platform", info.Platform)
+			return output.Print(cmd.OutOrStdout(), format, info, table)
+		},
+	}
+	cmd.Flags().VarP(&format, "output", "o", "output format")
+	return cmd
 }

@@ -1,11 +1,16 @@
 package session
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"fmt"
+	"io"
+	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/app/inspect"
@@ -155,4 +160,17 @@ func (out Outcome) Failed(verb string) error {
 		return nil
 	}
 	return exit.Failed(fix, "%s: %s", verb, refused.Text())
+}
+
+// Confirm prompts for confirmation. If stdin is not a terminal, it succeeds without a prompt.
+func Confirm(cmd *cobra.Command, question string) error {
+	if _, err := unix.IoctlGetWinsize(int(os.Stdin.Fd()), unix.TIOCGWINSZ); err != nil {
+		return nil
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question)
+	resp, err := bufio.NewReader(io.LimitReader(os.Stdin, 1024)).ReadString('\n')
+	if err != nil || !strings.HasPrefix(strings.ToLower(strings.TrimSpace(resp)), "y") {
+		return exit.Failed("answer y, or use --yes", "not confirmed")
+	}
+	return nil
 }

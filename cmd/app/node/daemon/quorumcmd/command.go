@@ -1,3 +1,7 @@
+// Package quorumcmd implements the quorumd command, which is also available as `skiff quorumd`.
+//
+// On SIGTERM or SIGINT a leader transfers leadership to a peer, and the process exits with 0. After a fatal error it
+// exits with 70 if a restart can help, and with 78 otherwise.
 package quorumcmd
 
 import (
@@ -23,6 +27,7 @@ import (
 	"github.com/skiffmq/skiff/internal/exit"
 	"github.com/skiffmq/skiff/internal/principal"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/controller"
 )
@@ -203,4 +208,22 @@ func exitError(err error) error {
 		return &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: "check that the data directory exists and that this user may write to it", Err: err}
 	}
 	return fmt.Errorf("quorumd: %w", err)
+}
+
+// stay returns the handler of refusal.stay. It also keeps the quorum port open, for `skiff doctor`.
+func stay(cfg *config.Quorum, logger hclog.Logger) daemon.Stay {
+	serve := func(ctx context.Context, refusal *exit.Error) error {
+		store, err := daemon.OpenControllerTLS(cfg.Node, principal.Controller, logger)
+		if err != nil {
+			return err
+		}
+		defer daemon.WatchTLS(tlsfiles.NewSet(store))()
+		listener, err := net.Listen("tcp", cfg.Listener.Address())
+		if err != nil {
+			return err
+		}
+		settings := quorum.Config{NodeID: cfg.NodeID, TLS: store, Access: cfg.Access, Logger: logger}
+		return quorum.ServeRefusal(ctx, settings, listener, &quorumv1.NodeRefusal{Cause: refusal.Cause, Fix: refusal.Fix})
+	}
+	return daemon.Stay{Node: cfg.Node, Role: "quorum", Logger: logger, Serve: serve}
 }
