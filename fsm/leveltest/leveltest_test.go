@@ -72,7 +72,7 @@ func TestEveryAdditionHasALevel(t *testing.T) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("metadata.v1", func(file protoreflect.FileDescriptor) bool {
 		files++
 		for _, name := range wrongLevels(t, file) {
-			t.Errorf("%s has a wrong level or none; correct AddedAtLevel in fsm/level.go", name)
+			t.Errorf("%s has a wrong level or none; correct AddedAtLevel in fsm/feature.go", name)
 		}
 		return true
 	})
