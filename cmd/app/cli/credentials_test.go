@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -36,8 +37,8 @@ func commandSources(t *testing.T) (paths []string) {
 		}
 		return err
 	})
-	if err != nil || len(paths) < 100 {
-		t.Fatalf("found %d files, want at least 100: %v", len(paths), err)
+	if err != nil || !slices.Contains(paths, "session/credentials.go") {
+		t.Fatalf("the files %q lack those of the sub-packages: %v", paths, err)
 	}
 	return paths
 }
