@@ -189,7 +189,6 @@ func (c *Core) propose(now time.Time) {
 		return
 	}
 	c.counts.Entries++
-	c.counts.Batches += uint64(len(batches))
 	c.emit(Propose{ID: f.id, Entry: entry, Timeout: c.cfg.ProposeTimeout})
 }
 

@@ -10,8 +10,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -248,9 +246,6 @@ func (l *Loop) Sessions() *Sessions { return l.sessions }
 
 // SessionTimeout returns this node's broker.session.timeout.ms.
 func (l *Loop) SessionTimeout() time.Duration { return l.cfg.SessionTimeout }
-
-// Logger returns the loop's logger.
-func (l *Loop) Logger() hclog.Logger { return l.cfg.Logger }
 
 // probe dials a broker in a new goroutine. The Core limits the number of concurrent probes.
 func (l *Loop) probe(ctx context.Context, p Probe) {

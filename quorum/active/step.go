@@ -98,11 +98,7 @@ type Counts struct {
 	Claims          uint64 // claims that were opened
 	Renewals        uint64 // claims repeated to prove leadership
 	Entries         uint64 // proposed entries, excluding claims
-	Batches         uint64 // batches in those entries
-	Dropped         uint64 // proposed entries that failed the guard
-	Unknown         uint64 // proposed entries for which the Log reported no outcome
 	FoldFailures    uint64 // decisions that did not fold, or panicked
-	Answered        uint64 // completed requests
 	MassDisconnects uint64 // disconnects that were not probed because many happened at once
 	// Probes counts the completed probes by result.
 	Probes [controller.NumProbeResults]uint64
@@ -269,12 +265,7 @@ func (c *Core) completeInDoubt(i int, a Answer) {
 		c.removeInDoubt(i)
 		c.respondUnknown(f, "the change is committed, but this node cannot apply it: "+errorText(a.Result.Err))
 		c.emit(Halt{Err: brokenError(a.Result.Err)})
-	case !known:
-		c.counts.Unknown++
-	default:
-		if !applied && a.Err == nil {
-			c.counts.Dropped++
-		}
+	case known:
 		c.removeInDoubt(i)
 		c.resolve(f, applied)
 	}
@@ -306,7 +297,6 @@ func (c *Core) complete(op *Op, out Outcome) {
 		}
 		return
 	}
-	c.counts.Answered++
 	c.emit(Respond{Op: op, Outcome: out})
 }
 
@@ -346,7 +336,7 @@ func (c *Core) QueueLen() (ops, bytes int) {
 
 // Status returns a copy of the Core's state.
 func (c *Core) Status() Status {
-	s := Status{Phase: c.phase, Active: c.active(), Leading: c.leading, Term: c.term, Queued: len(c.queue), InDoubt: len(c.inDoubt), Counts: c.counts}
+	s := Status{Phase: c.phase, Active: c.active(), Queued: len(c.queue), Counts: c.counts}
 	if c.tip != nil {
 		s.ControllerEpoch, s.ClaimOffset, s.InFlight = c.tip.epoch, c.tip.claimOffset, len(c.tip.inFlight)
 	}
@@ -366,17 +356,13 @@ func (c *Core) active() bool {
 type Status struct {
 	Phase Phase
 	// Active is true while the claim is open or being renewed.
-	Active  bool
-	Leading bool
-	Term    uint64
+	Active bool
 	// ControllerEpoch and ClaimOffset identify the open claim. They are 0 without one.
 	ControllerEpoch int64
 	ClaimOffset     int64
-	// Queued counts undecided requests. InFlight and InDoubt count unresolved entries of the open claim and of ended
-	// claims.
+	// Queued counts undecided requests. InFlight counts the unresolved entries of the open claim.
 	Queued   int
 	InFlight int
-	InDoubt  int
 	Counts   Counts
 	// Balance is zero unless the controller is active.
 	Balance controller.BalanceSummary
