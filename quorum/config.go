@@ -39,10 +39,9 @@ const (
 
 // Defaults for Config.
 const (
-	DefaultSnapshotBytes    = 64 << 20
-	DefaultSnapshotInterval = time.Hour
-	DefaultTrailingBytes    = 256 << 20
-	DefaultSessionTimeout   = controller.DefaultSessionTimeout
+	DefaultSnapshotBytes  = 64 << 20
+	DefaultTrailingBytes  = 256 << 20
+	DefaultSessionTimeout = controller.DefaultSessionTimeout
 )
 
 // Endpoint is the address that a node advertises.
@@ -65,8 +64,6 @@ type Config struct {
 	NodeID int32
 	// DataDir is created if it does not exist.
 	DataDir string
-	// ClusterID, if set, must match the cluster id in an initialised directory.
-	ClusterID string
 	// Advertised is where the other nodes and brokers reach this one.
 	Advertised Endpoint
 	// Peers maps node ids to addresses that are tried before any others.
@@ -168,7 +165,7 @@ func (c Config) timeout() time.Duration { return baseTimeout * time.Duration(c.M
 
 func (c Config) identityConfig() identity.Config {
 	return identity.Config{
-		NodeID: c.NodeID, DataDir: c.DataDir, ClusterID: c.ClusterID,
+		NodeID: c.NodeID, DataDir: c.DataDir,
 		OtherFiles: []string{reserveFile, historyDir}, LineageFiles: []string{historyDir},
 		Logger: c.Logger, StoreLogger: libraryLogger(c.Logger),
 	}

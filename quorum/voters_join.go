@@ -151,12 +151,10 @@ type joiner struct {
 
 // newJoiner returns a joiner. rejoin may be nil.
 func newJoiner(n *Node, rejoin *identity.Rejoin) *joiner {
-	j := &joiner{node: n, clusterID: n.cfg.ClusterID, addresses: slices.Concat(n.cfg.Bootstrap, slices.Collect(maps.Values(n.cfg.Peers)))}
+	j := &joiner{node: n, addresses: slices.Concat(n.cfg.Bootstrap, slices.Collect(maps.Values(n.cfg.Peers)))}
 	if rejoin != nil {
 		j.addresses = append(j.addresses, rejoin.Addresses...)
-		if j.clusterID == "" {
-			j.clusterID = rejoin.ClusterID
-		}
+		j.clusterID = rejoin.ClusterID
 	}
 	slices.Sort(j.addresses)
 	j.addresses = slices.Compact(j.addresses)

@@ -35,8 +35,6 @@ import (
 type Config struct {
 	NodeID  int32
 	DataDir string
-	// ClusterID is the expected cluster. Empty accepts any.
-	ClusterID string
 	// OtherFiles names the caller's own files in the directory. Open restricts their permissions too.
 	OtherFiles []string
 	// LineageFiles names the OtherFiles that belong to one lineage. A recovery moves them away with the old store.
@@ -136,10 +134,6 @@ func (d *Directory) check() error {
 	if !d.meta.formatted() {
 		return nil
 	}
-	if want, have := d.cfg.ClusterID, d.meta.Plan.ClusterID; want != "" && want != have {
-		return exit.Refused("mount the volume that belongs to this cluster, or correct cluster.id",
-			"%s belongs to cluster %s, but cluster.id is %s", path, have, want)
-	}
 	if have := d.meta.Store.Format; have > raftstore.Format {
 		return exit.Refused("run the newer Skiff version that wrote this directory", "%s requires raft store format %d; this version supports up to %d", path, have, raftstore.Format)
 	}
@@ -156,9 +150,6 @@ func (d *Directory) Prepare(p Plan) (refusal string, err error) {
 			return "", nil
 		}
 		return fmt.Sprintf("node %d is already initialised by plan %s for cluster %s and cannot accept plan %s", d.meta.NodeID, held.ID, held.ClusterID, p.ID), nil
-	}
-	if want := d.cfg.ClusterID; p.Join != nil && want != "" && want != p.ClusterID {
-		return fmt.Sprintf("node %d is configured with cluster.id %s and cannot join cluster %s", d.meta.NodeID, want, p.ClusterID), nil
 	}
 	if refusal := d.checkStaged(&p); refusal != "" {
 		return refusal, nil

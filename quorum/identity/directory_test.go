@@ -161,13 +161,11 @@ func TestPlanForAnotherDirectoryIsRefused(t *testing.T) {
 
 // The error must have exit code 78, the file, both values and a next step.
 func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
-	other := fsm.RandomUUID(rand.Reader).String()
 	cases := map[string]struct {
 		change func(t *testing.T, cfg *Config)
 		says   []string
 	}{
 		"another node's volume": {func(_ *testing.T, c *Config) { c.NodeID = 102 }, []string{"meta", "101", "102"}},
-		"another cluster":       {func(_ *testing.T, c *Config) { c.ClusterID = other }, []string{"meta", other}},
 		"no meta": {func(t *testing.T, c *Config) {
 			if err := os.Remove(filepath.Join(c.DataDir, MetaFile)); err != nil {
 				t.Fatal(err)
@@ -186,7 +184,7 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			dir, p := formattedDir(t)
+			dir, _ := formattedDir(t)
 			cfg := testConfig(dir)
 			c.change(t, &cfg)
 			before, _ := os.ReadFile(filepath.Join(dir, MetaFile))
@@ -194,9 +192,6 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 			var stop *exit.Error
 			if !errors.As(err, &stop) || stop.Code != exit.CodeRefused || stop.Fix == "" {
 				t.Fatalf("%v, want exit code 78 with a fix", err)
-			}
-			if name == "another cluster" {
-				c.says = append(c.says, p.ClusterID)
 			}
 			for _, w := range c.says {
 				if !strings.Contains(stop.Cause, w) {
