@@ -253,7 +253,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		Security:  b.cfg.interBrokerSecurity(),
 		Misplaced: b.assigner.nudge,
 		Journal:   b.cfg.Journal,
-		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration},
+		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration},
 		Logger:    b.logger.Named("replica"),
 	}
 }

@@ -114,8 +114,6 @@ type Config struct {
 	LagSampleInterval time.Duration
 	// MemoryLimit is the Go runtime's soft memory limit, or 0 if unknown. See BudgetsFor.
 	MemoryLimit int64
-	// Files bounds the open files of all logs. The default is half of the process's limit.
-	Files *vfs.FileBudget
 
 	// ControllerTLS secures the connections to the quorum. It is nil for plaintext.
 	ControllerTLS *tlsfiles.Store

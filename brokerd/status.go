@@ -46,8 +46,6 @@ type Status struct {
 	Outdated bool
 	// OutOfSync is empty once this process has been in all its ISRs and has had its signing keys. Until then it gives the reason.
 	OutOfSync string
-	// Address of the first listener.
-	Address string
 	// Exposed names the listeners that have no TLS and that other hosts can reach.
 	Exposed []string
 }
@@ -58,7 +56,7 @@ func (b *Broker) Status() Status {
 	s := Status{
 		NodeID: b.cfg.NodeID, ClusterID: b.client.ClusterID(), BrokerEpoch: life.Epoch, State: life.State, Fenced: true,
 		Image: b.metadata.AppliedImage(), Applied: b.metadata.Applied(), Replicas: b.replicas.Stats(), Kafka: b.server.Stats(), Groups: b.groups.Stats(),
-		Transactions: b.transactions.Stats(), Address: b.bound[0].Addr().String(),
+		Transactions: b.transactions.Stats(),
 	}
 	if s.Image != nil {
 		s.ClusterID = s.Image.ClusterID()

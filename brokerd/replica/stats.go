@@ -53,9 +53,9 @@ func (c *counters) altered(proposal isrProposal) {
 
 // Stats holds the values for the broker's metrics. Counters start at zero when the process starts.
 type Stats struct {
-	// Partitions counts the open replicas, and Led and Followed count them by role. Failed counts the replicas that
+	// Partitions counts the open replicas, and Led those that this broker leads. Failed counts the replicas that
 	// cannot serve requests, including those that could not be opened.
-	Partitions, Led, Followed, Failed int
+	Partitions, Led, Failed int
 	// UnderReplicated counts the led partitions with a replica outside the ISR that no reassignment adds. UnderMinISR
 	// counts those whose ISR is smaller than min.insync.replicas.
 	UnderReplicated, UnderMinISR int
@@ -160,7 +160,5 @@ func (p *Partition) count(s *Stats, img *fsm.Image) {
 		if p.leader.underMinISR(p.view()) {
 			s.UnderMinISR++
 		}
-	case p.follower != nil:
-		s.Followed++
 	}
 }
