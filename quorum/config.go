@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skiffmq/skiff/fsm/access"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/loglimit"
 	"github.com/skiffmq/skiff/internal/tlsfiles"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -143,7 +144,7 @@ func (c Config) withDefaults() Config {
 		c.SessionTimeout = DefaultSessionTimeout
 	}
 	if c.space == nil {
-		c.space = space
+		c.space = disk.Space
 	}
 	if c.backfillInterval <= 0 {
 		c.backfillInterval = history.DefaultBackfillInterval

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"golang.org/x/sys/unix"
 
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/sleep"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -43,15 +43,6 @@ type diskSpace struct {
 	deletesOnly atomic.Bool
 	// unknown is true if the last check failed. Owned by run.
 	unknown bool
-}
-
-// space returns the free and total bytes of the file system that holds dir.
-func space(dir string) (free, total int64, err error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, 0, fmt.Errorf("get free space of %s: %w", dir, err)
-	}
-	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil //nolint:gosec,unconvert // types differ between systems
 }
 
 // lowThreshold returns the free bytes below which a disk of this size is nearly full.
@@ -119,7 +110,7 @@ func (d *diskSpace) relieveLeader() {
 	}
 	d.logger.Error("disk is nearly full and no other voter can take over; accepting only deletions",
 		"dir", d.cfg.DataDir, "fix", "free disk space on the quorum nodes, or delete topics")
-	if err := os.Remove(d.reservePath()); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.RemoveIfExists(d.reservePath()); err != nil {
 		d.logger.Error("could not delete the reserve file", "error", err)
 	}
 }

@@ -1,6 +1,10 @@
 package quorum
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/skiffmq/skiff/internal/disk"
+)
 
 func TestLowSpaceHasHysteresis(t *testing.T) {
 	const low = 100
@@ -21,11 +25,11 @@ func TestLowSpaceHasHysteresis(t *testing.T) {
 }
 
 func TestSpaceOfADirectory(t *testing.T) {
-	free, total, err := space(t.TempDir())
+	free, total, err := disk.Space(t.TempDir())
 	if err != nil || free < 0 || total <= 0 || free > total {
 		t.Errorf("%d of %d, %v", free, total, err)
 	}
-	if _, _, err := space("/no/such/directory"); err == nil {
+	if _, _, err := disk.Space("/no/such/directory"); err == nil {
 		t.Error("no error for a missing directory")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/vfs"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // completeName is the complete mark, an empty file. It says that the log keeps every record that its replica has
@@ -30,7 +31,7 @@ func (l *Log) SetComplete(complete bool) error {
 		return err
 	}
 	if !complete {
-		if err := l.removeCompleteMark(); outOfFiles(err) {
+		if err := l.removeCompleteMark(); disk.IsOutOfFiles(err) {
 			return l.writeError("remove the complete mark of", err)
 		} else if err != nil {
 			return l.fail("remove the complete mark of", err)
@@ -44,7 +45,7 @@ func (l *Log) SetComplete(complete bool) error {
 		return err
 	}
 	l.complete.Store(true)
-	if err := l.opts.FS.SyncDir(l.dir); err != nil && !outOfFiles(err) { // a lost mark only makes an election wait
+	if err := l.opts.FS.SyncDir(l.dir); err != nil && !disk.IsOutOfFiles(err) { // a lost mark only makes an election wait
 		return l.fail("create the complete mark of", err)
 	}
 	return nil

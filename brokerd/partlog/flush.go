@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/brokerd/vfs"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // checkpointBytes is the amount of unsynced data in the active segment at which Retain flushes it. This limits the work
@@ -94,7 +95,7 @@ func (l *Log) flush() error {
 	if err != nil {
 		return err
 	}
-	if err := l.syncSegments(v.segments, sizes); outOfFiles(err) {
+	if err := l.syncSegments(v.segments, sizes); disk.IsOutOfFiles(err) {
 		return l.writeError("flush", err) // no fsync has failed
 	} else if err != nil {
 		return l.fail("flush", err)

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/skiffmq/skiff/brokerd/vfs"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // A log on a full disk must still open, delete records, truncate and close, because deleting is the only way to get
@@ -37,17 +38,13 @@ func unlessNoSpace(err error) error {
 	return err
 }
 
-func outOfFiles(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
-}
-
 // canRetry reports whether an operation has only lacked a file descriptor, and has left its logs usable.
-func canRetry(err error) bool { return outOfFiles(err) && !errors.Is(err, ErrStorage) }
+func canRetry(err error) bool { return disk.IsOutOfFiles(err) && !errors.Is(err, ErrStorage) }
 
 // writeError describes a write that failed and left the log usable. A lack of space or of file descriptors is not a
 // failure of the disk.
 func (l *Log) writeError(action string, err error) error {
-	if errors.Is(err, ErrNoSpace) || outOfFiles(err) {
+	if errors.Is(err, ErrNoSpace) || disk.IsOutOfFiles(err) {
 		return fmt.Errorf("%s %s: %w", action, l.dir, err)
 	}
 	return fmt.Errorf("%w: %s %s: %w", ErrStorage, action, l.dir, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/invariants"
 )
 
@@ -187,7 +188,7 @@ func (p *Partition) written(info partlog.AppendInfo, size int, stamp int64, err 
 		if errors.Is(err, partlog.ErrStorage) {
 			err = fmt.Errorf("%w: %w", ErrStorage, err)
 			p.fail(err)
-		} else if outOfFiles(err) {
+		} else if disk.IsOutOfFiles(err) {
 			err = fmt.Errorf("%w: %w", ErrUnreadable, hintFiles(err))
 		}
 		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), p.dir.noteFull(err))

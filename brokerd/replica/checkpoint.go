@@ -39,7 +39,7 @@ func (u *upkeep) checkpoint() error {
 	for _, d := range u.dirs.online() {
 		if err := d.checkpoint(held); disk.IsFull(err) {
 			d.writeRejected()
-		} else if outOfFiles(err) {
+		} else if disk.IsOutOfFiles(err) {
 			d.warnings.Warn("cannot write the high watermark checkpoint", "dir", d.Path, "error", hintFiles(err))
 		} else if err != nil {
 			d.fail(err)

@@ -61,7 +61,7 @@ func (p *Partition) readFailed(offset int64, err error) error {
 	switch d := (&partlog.Damage{Offset: offset, Err: err}); {
 	case errors.As(err, &d) || errors.Is(err, partlog.ErrCorruptBatch):
 		p.noteDamage(d)
-	case !errors.Is(err, partlog.ErrClosed) && !outOfFiles(err):
+	case !errors.Is(err, partlog.ErrClosed) && !disk.IsOutOfFiles(err):
 		p.dir.fail(failed)
 	}
 	return failed

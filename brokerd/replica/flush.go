@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // flushState decides when a partition's log is flushed (docs/internals/design/partition-log.md#fsync). Partition.mu
@@ -128,7 +129,7 @@ func (p *Partition) flush() {
 		p.recheckPosition()
 	}
 	p.mu.Unlock()
-	if outOfFiles(err) && !errors.Is(err, partlog.ErrStorage) {
+	if disk.IsOutOfFiles(err) && !errors.Is(err, partlog.ErrStorage) {
 		p.dir.warnings.Warn("cannot flush a log; writes to its partition wait", "partition", p.name(), "error", hintFiles(err))
 		time.AfterFunc(reopenInterval, func() { p.endFlush(nil) }) // that queues the flush again
 		return

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
-	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/wire"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -114,7 +114,7 @@ func (c Config) withDefaults() Config {
 		c.StrayFreeBytesMin = DefaultStrayFreeBytesMin
 	}
 	if c.Space == nil {
-		c.Space = stray.Space
+		c.Space = disk.Space
 	}
 	if c.Past == nil {
 		c.Past = func() *fsm.Image { return nil }

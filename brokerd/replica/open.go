@@ -171,7 +171,7 @@ func (o *opener) recoverLog(d *directory, id fsm.PartitionID) {
 // descriptors or disk space, it also schedules a retry.
 func (o *opener) recordFailure(c fsm.LocalPartition, err error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
-	if outOfFiles(err) || errors.Is(err, ErrNoSpace) {
+	if disk.IsOutOfFiles(err) || errors.Is(err, ErrNoSpace) {
 		o.retryLater(id)
 	}
 	var failed *openError
@@ -227,21 +227,16 @@ func unreadable(err error) bool {
 			return true
 		}
 	}
-	return outOfFiles(err)
+	return disk.IsOutOfFiles(err)
 }
 
 // reopenInterval is how often the broker retries logs that it could not open for lack of file descriptors or space.
 const reopenInterval = 5 * time.Second
 
-// outOfFiles reports whether the process or the system has run out of file descriptors. That is not a disk failure.
-func outOfFiles(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
-}
-
 // hintFiles adds the current limit and the remedy to a "too many open files" error.
 func hintFiles(err error) error {
 	var limit syscall.Rlimit
-	if !outOfFiles(err) || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+	if !disk.IsOutOfFiles(err) || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return err
 	}
 	return fmt.Errorf("%w: the limit is %d; raise it with `ulimit -n` or systemd's LimitNOFILE= (retrying every %s)",
@@ -254,7 +249,7 @@ func notOpened(d *directory, id fsm.PartitionID, err error) error {
 	if disk.IsFull(err) && !errors.Is(err, partlog.ErrNoSpace) {
 		err = fmt.Errorf("%w: %w", partlog.ErrStorage, err) // an fsync has failed, and must not be retried
 	}
-	if outOfFiles(err) {
+	if disk.IsOutOfFiles(err) {
 		if _, missing := os.Stat(d.strays.PartitionDir(id)); errors.Is(missing, fs.ErrNotExist) {
 			return fmt.Errorf("%w: %w", ErrUnreadable, hintFiles(err))
 		}

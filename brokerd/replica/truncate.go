@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/internal/disk"
 )
 
 // truncationPoint returns the offset to which a follower truncates after the leader reported a diverging epoch
@@ -60,7 +61,7 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 func (p *Partition) restartAt(offset int64) error {
 	from, to := p.log.StartOffset(), p.log.EndOffset()
 	switch err := p.log.TruncateFullyAndStartAt(offset); {
-	case !errors.Is(err, partlog.ErrStorage) && (errors.Is(err, partlog.ErrNoSpace) || outOfFiles(err)):
+	case !errors.Is(err, partlog.ErrStorage) && (errors.Is(err, partlog.ErrNoSpace) || disk.IsOutOfFiles(err)):
 		return fmt.Errorf("reset the log of %s to offset %d: %w", p.name(), offset, p.dir.noteFull(err)) // it has no files yet
 	case err != nil:
 		return fmt.Errorf("reset the log of %s to offset %d: %w: %w", p.name(), offset, ErrStorage, err)

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/internal/disk"
@@ -148,17 +146,8 @@ func (p Policy) due(st Stray) (string, error) {
 
 // free returns the disk space that is available to this process.
 func (s *Store) free() (int64, error) {
-	free, _, err := Space(s.dataDir)
+	free, _, err := disk.Space(s.dataDir)
 	return free, err
-}
-
-// Space returns the available and the total bytes of the file system that contains dir.
-func Space(dir string) (free, total int64, err error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, 0, fmt.Errorf("get free space of %s: %w", dir, err)
-	}
-	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil //nolint:gosec,unconvert // the types differ between systems
 }
 
 // Remove deletes a stray permanently. It renames the directory first, so the deletion appears atomic, unless the disk

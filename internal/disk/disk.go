@@ -1,5 +1,5 @@
-// Package disk has the operations on files that all nodes need: atomic writes, checksums, locks and private
-// permissions. Package fsm does not import it.
+// Package disk has the operations on files that all nodes need: atomic writes, checksums, locks, free space and
+// private permissions. Package fsm does not import it.
 //
 // A file is written under a temporary name, synced and renamed, and then its directory is synced. After a crash, the
 // file has either its old or its new content. Concurrent writes to the same path are not safe.
@@ -13,6 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // tempSuffix marks a file that is being written. If a crash leaves one behind, the next write replaces it.
@@ -23,10 +25,10 @@ const tempSuffix = ".tmp"
 func WriteFileAtomic(path string, data []byte, perm fs.FileMode) error {
 	temp := path + tempSuffix
 	if err := writeSynced(temp, data, perm); err != nil {
-		return errors.Join(err, removeTemp(temp))
+		return errors.Join(err, RemoveIfExists(temp))
 	}
 	if err := os.Rename(temp, path); err != nil {
-		return errors.Join(err, removeTemp(temp))
+		return errors.Join(err, RemoveIfExists(temp))
 	}
 	return SyncDir(filepath.Dir(path))
 }
@@ -50,7 +52,8 @@ func writeSynced(path string, data []byte, perm fs.FileMode) error {
 	return f.Close()
 }
 
-func removeTemp(path string) error {
+// RemoveIfExists is like os.Remove, but a missing file is not an error. It does not sync the directory.
+func RemoveIfExists(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -107,3 +110,18 @@ func ReadFile(path string, maxBytes int64) ([]byte, error) {
 
 // IsFull reports whether err means that a file system has no free blocks or inodes, or that a quota is used up.
 func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+// IsOutOfFiles reports whether the process or the system has run out of file descriptors. That is not a disk failure.
+func IsOutOfFiles(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
+
+// Space returns the available and the total bytes of the file system that contains dir.
+func Space(dir string) (free, total int64, err error) {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil {
+		return 0, 0, fmt.Errorf("get free space of %s: %w", dir, err)
+	}
+	//nolint:gosec,unconvert // the types differ between systems
+	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
+}

@@ -227,10 +227,10 @@ func (a *Archive) prepare() error {
 func (a *Archive) write(img *fsm.Image, n name) error {
 	temp := filepath.Join(a.cfg.Dir, n.unfinished(a.cfg.NodeID))
 	if err := writeVerified(img, temp); err != nil {
-		return errors.Join(err, removeIfThere(temp))
+		return errors.Join(err, disk.RemoveIfExists(temp))
 	}
 	if err := os.Rename(temp, a.path(n)); err != nil {
-		return errors.Join(err, removeIfThere(temp))
+		return errors.Join(err, disk.RemoveIfExists(temp))
 	}
 	return disk.SyncDir(a.cfg.Dir)
 }
@@ -245,13 +245,6 @@ func writeVerified(img *fsm.Image, path string) error {
 	w := bufio.NewWriterSize(io.MultiWriter(verifier, f), bufferBytes)
 	err = errors.Join(fsm.WriteSnapshot(img, w), w.Flush(), verifier.Close(), f.Sync())
 	return errors.Join(err, f.Close())
-}
-
-func removeIfThere(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 // verify checks that the file is a complete, valid snapshot.
@@ -288,7 +281,7 @@ func (a *Archive) retain(lineage fsm.LineageID, now time.Time) error {
 		if f.name == kept {
 			continue
 		}
-		if err := removeIfThere(a.path(f.name)); err != nil {
+		if err := disk.RemoveIfExists(a.path(f.name)); err != nil {
 			return fmt.Errorf("remove expired snapshot: %w", err)
 		}
 		a.updateStatus(func(s *Status) { s.Removed++ })

@@ -138,7 +138,7 @@ func (f *Fill) begin() error {
 	path := segmentPath(f.log.o.Dir, f.image.NextOffset())
 	size, err := writeBase(path+fillSuffix, f.image, f.log.encoder)
 	if err != nil {
-		return errors.Join(err, removeIfThere(path+fillSuffix))
+		return errors.Join(err, disk.RemoveIfExists(path+fillSuffix))
 	}
 	f.done = append(f.done, segment{path: path, Span: headOf(f.image).span(size)})
 	f.remaining -= size
@@ -198,7 +198,7 @@ func (f *Fill) Discard() error {
 		f.file = nil
 	}
 	for _, s := range f.done {
-		errs = append(errs, removeIfThere(s.path+fillSuffix))
+		errs = append(errs, disk.RemoveIfExists(s.path+fillSuffix))
 	}
 	f.done = nil
 	return errors.Join(errs...)

@@ -60,19 +60,12 @@ func create(dir string, img *fsm.Image, encoder *zstd.Encoder) (segment, error) 
 	temp := path + tempSuffix
 	size, err := writeBase(temp, img, encoder)
 	if err != nil {
-		return segment{}, errors.Join(fmt.Errorf("begin %s: %w", path, err), removeIfThere(temp))
+		return segment{}, errors.Join(fmt.Errorf("begin %s: %w", path, err), disk.RemoveIfExists(temp))
 	}
 	if err := os.Rename(temp, path); err != nil {
-		return segment{}, errors.Join(err, removeIfThere(temp))
+		return segment{}, errors.Join(err, disk.RemoveIfExists(temp))
 	}
 	return segment{path: path, Span: headOf(img).span(size)}, disk.SyncDir(dir)
-}
-
-func removeIfThere(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 func writeBase(path string, img *fsm.Image, encoder *zstd.Encoder) (int64, error) {

@@ -251,7 +251,7 @@ func (d *Directory) finish() error {
 // dropPlan deletes the plan file and staged snapshots.
 func (d *Directory) dropPlan() error {
 	d.plan, d.staged = nil, nil
-	if err := os.Remove(filepath.Join(d.cfg.DataDir, planFile)); err != nil && !os.IsNotExist(err) {
+	if err := disk.RemoveIfExists(filepath.Join(d.cfg.DataDir, planFile)); err != nil {
 		return fmt.Errorf("remove the plan: %w", err)
 	}
 	d.updateProperties()

@@ -112,7 +112,7 @@ func (d *Directory) Abandon(planID string) (refusal string, err error) {
 }
 
 func (d *Directory) removeReport(planID string) error {
-	if err := os.Remove(reportPath(d.cfg.DataDir, planID)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := disk.RemoveIfExists(reportPath(d.cfg.DataDir, planID)); err != nil {
 		return fmt.Errorf("remove the report of an abandoned recovery: %w", err)
 	}
 	return nil

@@ -219,7 +219,7 @@ func (d *Directory) dropRejoin() error {
 	if d.rejoin == nil {
 		return nil
 	}
-	if err := os.Remove(filepath.Join(d.cfg.DataDir, rejoinFile)); err != nil && !os.IsNotExist(err) {
+	if err := disk.RemoveIfExists(filepath.Join(d.cfg.DataDir, rejoinFile)); err != nil {
 		return fmt.Errorf("remove the rejoin file: %w", err)
 	}
 	d.rejoin = nil

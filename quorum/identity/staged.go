@@ -276,7 +276,7 @@ func (d *Directory) dropStaged(keep ...string) error {
 		if name != StagingFile && (!strings.HasPrefix(name, stagedPrefix) || kept[name]) {
 			continue
 		}
-		if err := os.Remove(filepath.Join(d.cfg.DataDir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := disk.RemoveIfExists(filepath.Join(d.cfg.DataDir, name)); err != nil {
 			errs = append(errs, fmt.Errorf("remove a staged snapshot: %w", err))
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skiffmq/skiff/internal/disk"
 	"github.com/skiffmq/skiff/internal/exit"
 )
 
@@ -41,7 +42,7 @@ func (c *cluster) listen() (*control, error) {
 		return nil, err
 	}
 	// This process holds the lock, so an existing socket is left over from a crash.
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disk.RemoveIfExists(path); err != nil {
 		return nil, exit.Failed("", "%v", err)
 	}
 	listener, err := net.Listen("unix", path)

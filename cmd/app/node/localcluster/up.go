@@ -141,7 +141,7 @@ func (o *Options) open() (layout, *os.File, error) {
 // prepare plans the nodes, creates their network and writes their configuration. It starts no process.
 func (o Options) prepare(where layout) (state State, wires *network, err error) {
 	if o.ReadyFile != "" {
-		if err := os.Remove(o.ReadyFile); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := disk.RemoveIfExists(o.ReadyFile); err != nil {
 			return State{}, nil, exit.Failed("choose another --ready-file", "%v", err)
 		}
 	}
@@ -419,7 +419,7 @@ func unready(ctx context.Context, nodes []*node, before string, check func(*node
 // stop stops all nodes and waits for them. Brokers stop first, because a controlled shutdown needs the quorum.
 func (c *cluster) stop() error {
 	if c.options.ReadyFile != "" {
-		if err := os.Remove(c.options.ReadyFile); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := disk.RemoveIfExists(c.options.ReadyFile); err != nil {
 			c.report("%v", err)
 		}
 	}
