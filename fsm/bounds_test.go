@@ -229,7 +229,7 @@ func TestReaders(t *testing.T) {
 		t.Error("a listener out of nothing")
 	}
 	n, _ := img.Controller(101)
-	if l, ok := n.Listener("CONTROLLER"); !ok || l.Address() != "c:9093" {
+	if l, ok := findListener(n.Listeners, "CONTROLLER"); !ok || l.Address() != "c:9093" {
 		t.Error(n)
 	}
 	if (Listener{Host: "::1", Port: 9092}).Address() != "[::1]:9092" {

@@ -21,9 +21,6 @@ type Controller struct {
 	Features []Feature
 }
 
-// Listener returns the endpoint with this name.
-func (n *Controller) Listener(name string) (Listener, bool) { return findListener(n.Listeners, name) }
-
 // Record converts the registration to a metadata record.
 func (n *Controller) Record() *metadatav1.ControllerRegistered {
 	return &metadatav1.ControllerRegistered{

@@ -18,8 +18,6 @@ import (
 type Delta struct {
 	// From and To are the next metadata offsets before and after.
 	From, To int64
-	// Lineage is the lineage of the new image.
-	Lineage LineageID
 	// Snapshot is true if the delta comes from Diff. It can then span any number of entries.
 	Snapshot bool
 	// Brokers is sorted by id.

@@ -15,7 +15,6 @@ func Diff(old, now *Image) *Delta {
 	d := &Delta{
 		From:        old.nextOffset,
 		To:          now.nextOffset,
-		Lineage:     now.lineage.ID,
 		Snapshot:    true,
 		ProducerIDs: old.nextProducerID != now.nextProducerID,
 		Claimed:     old.claim != now.claim || old.claimOffset != now.claimOffset,

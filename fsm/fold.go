@@ -162,7 +162,7 @@ func (f *fold) finish(withDelta bool) (*Image, *Delta) {
 
 // fillDelta adds all changes except those of topics to d.
 func (f *fold) fillDelta(d *Delta) {
-	d.From, d.To, d.Lineage = f.base.nextOffset, f.img.nextOffset, f.img.lineage.ID
+	d.From, d.To = f.base.nextOffset, f.img.nextOffset
 	for id, old := range f.brokers {
 		now, _ := f.img.brokers.Get(id)
 		if old != nil || now != nil {

@@ -1,6 +1,9 @@
 package fsm
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 const (
 	// chunkPartitions is the number of partitions that are copied together when one of them changes.
@@ -139,14 +142,7 @@ type chunk struct {
 //
 // The overflow partitions stay shared. That is safe because set replaces them and never modifies one.
 func (c *chunk) clone() *chunk {
-	d := &chunk{slots: slices.Clone(c.slots)}
-	if c.overflow != nil {
-		d.overflow = make(map[int]*Partition, len(c.overflow))
-		for i, p := range c.overflow {
-			d.overflow[i] = p
-		}
-	}
-	return d
+	return &chunk{slots: slices.Clone(c.slots), overflow: maps.Clone(c.overflow)}
 }
 
 // compact frees spare capacity. The chunk must not be published yet.

@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"iter"
+	"slices"
 )
 
 // topicMapWidth is the maximum number of entries or children of a node. Wider nodes would make each change copy more.
@@ -270,7 +271,7 @@ func (n *topicNode[V]) remove(e *edition, id UUID) *topicNode[V] {
 		}
 		self := n.owned(e)
 		i, _ := self.find(id)
-		self.entries = removeAt(self.entries, i)
+		self.entries = slices.Delete(self.entries, i, i+1)
 		return self
 	}
 	i := n.childOf(id)
@@ -280,17 +281,9 @@ func (n *topicNode[V]) remove(e *edition, id UUID) *topicNode[V] {
 	}
 	self := n.owned(e)
 	if child == nil {
-		self.children = removeAt(self.children, i)
+		self.children = slices.Delete(self.children, i, i+1)
 	} else {
 		self.children[i].node = child
 	}
 	return self
-}
-
-// removeAt deletes element i and zeroes the freed element for the garbage collector.
-func removeAt[T any](list []T, i int) []T {
-	copy(list[i:], list[i+1:])
-	var none T
-	list[len(list)-1] = none
-	return list[:len(list)-1]
 }
