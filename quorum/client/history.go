@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -25,12 +23,12 @@ func (c *Client) history(ctx context.Context, addr string, req *quorumv1.History
 	}
 	stream, err := quorumv1.NewHistoryServiceClient(conn).History(ctx, req)
 	if err != nil {
-		return nil, historyFailed(addr, err)
+		return nil, streamFailed("history", addr, err)
 	}
 	for {
 		part, err := stream.Recv()
 		if err != nil {
-			return nil, historyFailed(addr, err)
+			return nil, streamFailed("history", addr, err)
 		}
 		if end := part.GetEnd(); end != nil {
 			return end, nil
@@ -39,17 +37,6 @@ func (c *Client) history(ctx context.Context, addr string, req *quorumv1.History
 			return nil, err
 		}
 	}
-}
-
-// historyFailed returns the error for a history stream that ended early.
-func historyFailed(addr string, err error) error {
-	if errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF
-	}
-	if e := refusalOf(err); e != nil {
-		return e
-	}
-	return fmt.Errorf("history from %s: %w", addr, err)
 }
 
 // ImageAsOf fetches and verifies the metadata as of an earlier time or offset from the quorum node at addr. It

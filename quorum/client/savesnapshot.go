@@ -27,11 +27,11 @@ func (c *Client) saveSnapshot(ctx context.Context, addr string, req *quorumv1.Sa
 	}
 	stream, err := quorumv1.NewQuorumServiceClient(conn).SaveSnapshot(ctx, req)
 	if err != nil {
-		return nil, saveFailed(addr, err)
+		return nil, streamFailed("snapshot", addr, err)
 	}
 	first, err := stream.Recv()
 	if err != nil {
-		return nil, saveFailed(addr, err)
+		return nil, streamFailed("snapshot", addr, err)
 	}
 	begin := first.GetBegin()
 	if begin == nil {
@@ -49,7 +49,7 @@ func receivePieces(addr string, next func() (*quorumv1.SaveSnapshotResponse, err
 	for {
 		part, err := next()
 		if err != nil {
-			return saveFailed(addr, err)
+			return streamFailed("snapshot", addr, err)
 		}
 		if end := part.GetEnd(); end != nil {
 			if end.GetSizeBytes() != arrived {
@@ -70,13 +70,13 @@ func receivePieces(addr string, next func() (*quorumv1.SaveSnapshotResponse, err
 	}
 }
 
-// saveFailed returns the error for a snapshot stream that ended early.
-func saveFailed(addr string, err error) error {
+// streamFailed returns the error for a stream that ended early. what names its content.
+func streamFailed(what, addr string, err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF // the end message is missing
 	}
 	if e := refusalOf(err); e != nil {
 		return e
 	}
-	return fmt.Errorf("snapshot from %s: %w", addr, err)
+	return fmt.Errorf("%s from %s: %w", what, addr, err)
 }

@@ -69,8 +69,7 @@ const (
 
 // BrokerPlan is the effect of a plan on one broker.
 type BrokerPlan struct {
-	ID   int32
-	Rack string
+	ID int32
 	// Capacity is the size of the broker's file systems in bytes, or 0 if it is unknown.
 	Capacity int64
 	// Before counts running reassignments as finished. After also counts the planned and the waiting moves.

@@ -68,9 +68,6 @@ func (p *planner) summarize(out *Proposal) {
 	for i, after := range p.loads() {
 		b := p.brokers[i]
 		plan := BrokerPlan{ID: b.id, Before: b.before, After: after}
-		if b.info != nil {
-			plan.Rack = b.info.Rack
-		}
 		for _, d := range b.disks {
 			plan.Capacity += d.capacity
 		}

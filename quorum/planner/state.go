@@ -10,7 +10,6 @@ import (
 // planner holds the state of one call of Plan.
 type planner struct {
 	PlanOptions
-	img *fsm.Image
 	// brokers is in the order of their index. open lists those that may receive replicas.
 	brokers, open []*plannedBroker
 	byID          map[int32]*plannedBroker
@@ -83,7 +82,7 @@ const (
 )
 
 func newPlanner(img *fsm.Image, usage Usage, o PlanOptions) *planner {
-	p := &planner{PlanOptions: o, img: img, byID: map[int32]*plannedBroker{}, effort: planEffort}
+	p := &planner{PlanOptions: o, byID: map[int32]*plannedBroker{}, effort: planEffort}
 	p.parts = make([]*plannedPartition, 0, img.NumPartitions())
 	racks := map[string]int{}
 	for info := range img.Brokers() {

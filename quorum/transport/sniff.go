@@ -1,6 +1,6 @@
 package transport
 
-import "bytes"
+import "slices"
 
 // sniffBytes is the number of bytes that identify a protocol. Every expected client sends that many without waiting for
 // the server.
@@ -36,12 +36,8 @@ func classify(head [sniffBytes]byte) kind {
 }
 
 func isHTTP(head []byte) bool {
-	for _, method := range []string{"GET ", "HEAD", "POST", "PUT ", "DELE", "OPTI", "CONN", "PATC", "TRAC"} {
-		if bytes.Equal(head, []byte(method)) {
-			return true
-		}
-	}
-	return false
+	methods := []string{"GET ", "HEAD", "POST", "PUT ", "DELE", "OPTI", "CONN", "PATC", "TRAC"}
+	return slices.Contains(methods, string(head))
 }
 
 // description returns the log message for a client with the wrong protocol.
