@@ -41,8 +41,8 @@ func comparePartitionIDs(a, b PartitionID) int {
 
 // Offset is the result for one partition. Offset is -1 if no record is as new as the requested time.
 type Offset struct {
-	Offset, TimeMs int64
-	Err            error
+	Offset int64
+	Err    error
 }
 
 // replicaID names the log of a partition on one broker.
@@ -96,7 +96,7 @@ func (a *Admin) replicaOffsets(ctx context.Context, wanted map[int32][]Partition
 	for broker, resp := range responses {
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				offsets[replicaID{PartitionID{t.Topic, p.Partition}, broker}] = Offset{p.Offset, p.Timestamp, kerr.ErrorForCode(p.ErrorCode)}
+				offsets[replicaID{PartitionID{t.Topic, p.Partition}, broker}] = Offset{p.Offset, kerr.ErrorForCode(p.ErrorCode)}
 			}
 		}
 	}

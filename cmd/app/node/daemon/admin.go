@@ -37,8 +37,6 @@ const (
 // Admin holds the callbacks through which the server reads the state of the process. Each may be nil, and may be called
 // concurrently.
 type Admin struct {
-	// Live reports whether the process is working, or why not. If it is nil, the process is always live.
-	Live func() (ok bool, reason string)
 	// Ready reports whether the process can serve requests, or why not. If it is nil, the process is always ready.
 	Ready func() (ok bool, reason string)
 	// InSync reports whether the process has caught up since its start, or why not. If it is nil, Ready is enough.
@@ -192,8 +190,9 @@ func (a Admin) Handler() http.Handler {
 	return mux
 }
 
+// livez always succeeds: a process that responds is alive.
 func (a Admin) livez(w http.ResponseWriter, _ *http.Request) {
-	writeHealth(w, nil, runProbe(a.Live))
+	writeHealth(w, nil, Check{OK: true})
 }
 
 func (a Admin) readyz(w http.ResponseWriter, r *http.Request) {
@@ -212,7 +211,7 @@ func (a Admin) inSync(w http.ResponseWriter, _ *http.Request) {
 	writeHealth(w, nil, result)
 }
 
-// runProbe calls Live, Ready or InSync. A nil probe succeeds.
+// runProbe calls Ready or InSync. A nil probe succeeds.
 func runProbe(probe func() (bool, string)) Check {
 	if probe == nil {
 		return Check{OK: true}
