@@ -260,8 +260,7 @@ func (b *Broker) replicaConfig() replica.Config {
 
 // refuseReplicas returns a refusal if a replica exists in two directories, because the operator must choose one.
 func (b *Broker) refuseReplicas(err error) error {
-	var double *replica.DoubleReplicaError
-	if errors.As(err, &double) {
+	if double, ok := errors.AsType[*replica.DoubleReplicaError](err); ok {
 		return &exit.Error{Code: exit.CodeRefused, Cause: double.Error(), Fix: "move one of the two copies out of log.dirs; " + b.directoryHint(double.ID), Err: err}
 	}
 	return fmt.Errorf("open replicas: %w", err)

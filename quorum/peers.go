@@ -84,8 +84,7 @@ func (p *peers) leaderAddress() string {
 
 // refusalOf converts an error of the controller to a gRPC error that names the leader's address.
 func (p *peers) refusalOf(err error) error {
-	var refused *controller.Refusal
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*controller.Refusal](err); ok {
 		return rpc.Refusal(codes.Unavailable, refused.Code, refused.Message, p.leaderAddress())
 	}
 	return status.FromContextError(err).Err()

@@ -79,8 +79,7 @@ func (n *Node) commit(planID string) (refusal string, err error) {
 	}
 	if err != nil {
 		stop := exit.Broken("", "init failed; restart the node to resume it: %w", err)
-		var refused *exit.Error
-		if errors.As(err, &refused) {
+		if refused, ok := errors.AsType[*exit.Error](err); ok {
 			stop = refused
 		}
 		n.fail(stop)

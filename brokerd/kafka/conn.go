@@ -445,8 +445,7 @@ func originOf(addr netip.Addr) netip.Prefix {
 
 // readError converts a read error to errGone, unless it is a protocol violation.
 func readError(err error) error {
-	var size *wire.FrameSizeError
-	if errors.As(err, &size) || errors.Is(err, wire.ErrMalformed) {
+	if _, ok := errors.AsType[*wire.FrameSizeError](err); ok || errors.Is(err, wire.ErrMalformed) {
 		return err
 	}
 	if errors.Is(err, io.EOF) {

@@ -209,8 +209,7 @@ func (e *RecordsError) Unwrap() error {
 
 // Refused returns the records of a *RecordsError, or nil for any other error.
 func Refused(err error) []RefusedRecord {
-	var e *RecordsError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*RecordsError](err); ok {
 		return e.Records
 	}
 	return nil

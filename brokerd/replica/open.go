@@ -174,8 +174,7 @@ func (o *opener) recordFailure(c fsm.LocalPartition, err error) {
 	if disk.IsOutOfFiles(err) || errors.Is(err, ErrNoSpace) {
 		o.retryLater(id)
 	}
-	var failed *openError
-	if errors.As(err, &failed) && !failed.at.IsZero() {
+	if failed, ok := errors.AsType[*openError](err); ok && !failed.at.IsZero() {
 		o.misplaced.note(id, failed.at, c.New.DirectoryOf(o.self))
 	} else {
 		o.misplaced.forget(id)

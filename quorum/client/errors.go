@@ -34,8 +34,7 @@ func (e *Error) Error() string { return fmt.Sprintf("%s: %s", e.Code, e.Message)
 
 // CodeOf returns the code of an *Error in err's chain, or ERROR_CODE_UNSPECIFIED.
 func CodeOf(err error) controllerv1.ErrorCode {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
@@ -65,8 +64,7 @@ func refusalOf(err error) *Error {
 
 // RefusalIn returns the *Error in err's chain or in the details of a gRPC status, or nil.
 func RefusalIn(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	return refusalOf(err)

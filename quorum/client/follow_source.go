@@ -218,8 +218,7 @@ func (e *movedError) Is(target error) bool { return target == errMove }
 
 // preferMoveTarget selects the source that a movedError names for the next stream.
 func (f *followState) preferMoveTarget(err error) {
-	var moved *movedError
-	if errors.As(err, &moved) {
+	if moved, ok := errors.AsType[*movedError](err); ok {
 		f.want = moved.to
 	}
 }

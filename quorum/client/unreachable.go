@@ -182,8 +182,7 @@ func inactiveReason(st *quorumv1.StatusResponse) string {
 
 // Reason returns a short description of a failed call, without gRPC's prefixes.
 func Reason(err error) string {
-	var refused *Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*Error](err); ok {
 		return refused.Message
 	}
 	if e := refusalOf(err); e != nil {

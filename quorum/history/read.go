@@ -171,8 +171,7 @@ func (s segment) base() (*fsm.Image, error) {
 
 // headDamage turns a decoding error of openSegment into a damagedError.
 func headDamage(err error) error {
-	var path *os.PathError
-	if errors.As(err, &path) {
+	if _, ok := errors.AsType[*os.PathError](err); ok {
 		return err // deleted by retention, or an I/O error
 	}
 	return &damagedError{next: -1, err: err}

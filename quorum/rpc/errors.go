@@ -27,8 +27,7 @@ func (d Deps) status(err error) error {
 	if err == nil {
 		return nil
 	}
-	var refusal *controller.Refusal
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*controller.Refusal](err); ok {
 		return d.refuse(refusal.Code, "%s", refusal.Message)
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {

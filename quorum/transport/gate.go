@@ -56,8 +56,7 @@ func (e *RefusedError) Error() string {
 
 // dialedAt adds the address that was dialed to a refusal.
 func dialedAt(address string, err error) error {
-	var refused *RefusedError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		refused.Address = address
 	}
 	return err

@@ -139,8 +139,7 @@ func (a *adopting) apply(cmd *cobra.Command, plan *logdir.Adoption, result adopt
 }
 
 func adoptError(err error) error {
-	var refused *exit.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*exit.Error](err); ok {
 		return refused
 	}
 	return exit.Failed("", "adopt: %v", err)

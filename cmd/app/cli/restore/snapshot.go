@@ -50,8 +50,7 @@ func badSnapshot(path string, err error) error {
 	if errors.Is(err, fsm.ErrDevelopmentBuild) {
 		return exit.Failed(fsm.DevelopmentBuildFix, "%s %w", path, fsm.ErrDevelopmentBuild)
 	}
-	var newer *fsm.NewerSnapshotError
-	if errors.As(err, &newer) {
+	if newer, ok := errors.AsType[*fsm.NewerSnapshotError](err); ok {
 		return &exit.Error{
 			Code: exit.CodeFailed, Cause: fmt.Sprintf("%s was written by a newer version: %v", path, newer),
 			Fix: "use the version that wrote it, or a newer one", Err: err,

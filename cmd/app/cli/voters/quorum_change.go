@@ -129,8 +129,7 @@ func (q *quorumChange) verb() string {
 
 func (q *quorumChange) exitError(err error) *exit.Error {
 	stop := &exit.Error{Code: exit.CodeFailed, Cause: err.Error(), Fix: "`skiff quorum status` shows the voters and any change in progress", Err: err}
-	var refused *client.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*client.Error](err); ok {
 		stop.Cause = refused.Message
 	}
 	switch client.CodeOf(err) {

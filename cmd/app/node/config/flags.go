@@ -128,14 +128,12 @@ func (v nonEmpty) Set(text string) error {
 // flag it suggests the closest match.
 func FlagError(command string, flags *pflag.FlagSet, err error) error {
 	cause, fix := err.Error(), command+" --help"
-	var missing *pflag.NotExistError
-	if errors.As(err, &missing) {
+	if missing, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if near := nearestFlag(flags, missing.GetSpecifiedName()); near != "" {
 			fix = "did you mean --" + near + "? See " + fix
 		}
 	}
-	var invalid *pflag.InvalidValueError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		cause = fmt.Sprintf("--%s %q: %s", invalid.GetFlag().Name, invalid.GetValue(), flagCause(err))
 	}
 	return &exit.Error{Code: exit.CodeUsage, Cause: cause, Fix: fix, Err: err}

@@ -105,8 +105,7 @@ func (c *cluster) reply(w http.ResponseWriter, value any) {
 
 func (c *cluster) replyError(w http.ResponseWriter, err error) {
 	answer := errorResponse{Code: exit.CodeOf(err), Cause: err.Error()}
-	var stop *exit.Error
-	if errors.As(err, &stop) {
+	if stop, ok := errors.AsType[*exit.Error](err); ok {
 		answer.Fix = stop.Fix
 	}
 	w.WriteHeader(http.StatusConflict)

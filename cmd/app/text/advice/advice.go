@@ -99,12 +99,10 @@ func ForCode(code controllerv1.ErrorCode) string {
 
 // QuorumError converts an error of the quorum client to an exit error, with a next step if one is known.
 func QuorumError(what string, err error) error {
-	var stop *exit.Error
-	if errors.As(err, &stop) {
+	if _, ok := errors.AsType[*exit.Error](err); ok {
 		return err
 	}
-	var refused *client.Error
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*client.Error](err); ok {
 		return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %s", what, refused.Message), Fix: ForCode(refused.Code), Err: err}
 	}
 	return &exit.Error{Code: exit.CodeFailed, Cause: fmt.Sprintf("%s: %v", what, err), Err: err}
