@@ -126,9 +126,6 @@ func (op *Op) acquire() bool { return op.state.CompareAndSwap(opQueued, opAcquir
 // withdraw cancels the request. It returns false if the Core has already acquired it.
 func (op *Op) withdraw() bool { return op.state.CompareAndSwap(opQueued, opWithdrawn) }
 
-// Done returns the channel that receives the outcome.
-func (op *Op) Done() <-chan Outcome { return op.done }
-
 // Deliver carries out a [Respond] effect. It never blocks.
 func (op *Op) Deliver(out Outcome) {
 	select {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skiffmq/skiff/internal/sleep"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 // maxHops limits consecutive redirects. Two nodes with stale state could otherwise redirect to each other forever.
@@ -176,18 +175,17 @@ const (
 	notIdempotent = false
 )
 
-// services has the methods of all generated clients for one connection.
+// services has the methods of the controller's generated clients for one connection.
 type services struct {
 	controllerv1.AdminServiceClient
 	controllerv1.BrokerServiceClient
 	controllerv1.SecurityServiceClient
-	quorumv1.QuorumServiceClient
 }
 
 func newServices(conn *grpc.ClientConn) services {
 	return services{
 		controllerv1.NewAdminServiceClient(conn), controllerv1.NewBrokerServiceClient(conn),
-		controllerv1.NewSecurityServiceClient(conn), quorumv1.NewQuorumServiceClient(conn),
+		controllerv1.NewSecurityServiceClient(conn),
 	}
 }
 

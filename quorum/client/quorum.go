@@ -15,11 +15,6 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// RegisterController records the address of a quorum node. It is idempotent.
-func (c *Client) RegisterController(ctx context.Context, req *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
-	return invoke(ctx, c, services.RegisterController, req, idempotent)
-}
-
 // ChangeQuorum starts to add, replace or remove a voter. It is idempotent, and returns before the change is done.
 func (c *Client) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (resp *quorumv1.ChangeQuorumResponse, err error) {
 	err = c.call(ctx, idempotent, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -58,16 +53,6 @@ func (c *Client) BrokerPositions(ctx context.Context, addr string) ([]*quorumv1.
 // Announce gives the node at addr the new address of another member.
 func (c *Client) Announce(ctx context.Context, addr string, req *quorumv1.AnnounceRequest) (*quorumv1.AnnounceResponse, error) {
 	return callNode(ctx, c, addr, req, quorumv1.QuorumServiceClient.Announce)
-}
-
-// Prepare stores an init or restore plan on the node at addr.
-func (c *Client) Prepare(ctx context.Context, addr string, plan *quorumv1.Plan) (*quorumv1.PrepareResponse, error) {
-	return callNode(ctx, c, addr, &quorumv1.PrepareRequest{Plan: plan}, quorumv1.QuorumServiceClient.Prepare)
-}
-
-// Commit makes the node at addr carry out its prepared plan.
-func (c *Client) Commit(ctx context.Context, addr string, planID []byte) (*quorumv1.CommitResponse, error) {
-	return callNode(ctx, c, addr, &quorumv1.CommitRequest{PlanId: planID}, quorumv1.QuorumServiceClient.Commit)
 }
 
 // TransferLeadership asks the leader at addr to transfer leadership to nodeID. With -1 the leader chooses the target.

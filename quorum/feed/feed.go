@@ -9,9 +9,11 @@
 package feed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 	"sync"
 
@@ -183,24 +185,8 @@ func (f *Feed) Cursor(next int64) *Cursor {
 	return &Cursor{feed: f, next: next, generation: f.generation}
 }
 
-// Next returns the next entry, and waits for it until ctx ends. It returns ErrTooOld, ErrReset or the error of ctx. The
-// entry must not be changed.
-func (c *Cursor) Next(ctx context.Context) (*controllerv1.EntryApplied, error) {
-	for {
-		applied, changed, err := c.TryNext()
-		if applied != nil || err != nil {
-			return applied, err
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-	}
-}
-
-// TryNext is like Next but does not block. If there is no entry yet, it returns a channel that is closed when the feed
-// changes.
+// TryNext returns the next entry, which must not be changed, or ErrTooOld or ErrReset. It does not block. If there is
+// no entry yet, it returns a channel that is closed when the feed changes.
 func (c *Cursor) TryNext() (*controllerv1.EntryApplied, <-chan struct{}, error) {
 	f := c.feed
 	f.mu.Lock()
@@ -224,19 +210,13 @@ func (c *Cursor) Offset() int64 { return c.next }
 
 // at finds the entry that begins at a metadata offset.
 func (f *Feed) at(first int64) (entry, bool) {
-	lo, hi := 0, len(f.entries)
-	for lo < hi {
-		mid := (lo + hi) / 2
-		if f.entries[mid].applied.GetFirstMetadataOffset() < first {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	if lo == len(f.entries) || f.entries[lo].applied.GetFirstMetadataOffset() != first {
+	i, found := slices.BinarySearchFunc(f.entries, first, func(e entry, first int64) int {
+		return cmp.Compare(e.applied.GetFirstMetadataOffset(), first)
+	})
+	if !found {
 		return entry{}, false
 	}
-	return f.entries[lo], true
+	return f.entries[i], true
 }
 
 // ChunkBytes is the maximum size of a snapshot chunk.

@@ -222,3 +222,18 @@ func BenchmarkPublish(b *testing.B) {
 		f.Publish(e, img)
 	}
 }
+
+// Next is like TryNext, but waits for the entry until ctx ends.
+func (c *Cursor) Next(ctx context.Context) (*controllerv1.EntryApplied, error) {
+	for {
+		applied, changed, err := c.TryNext()
+		if applied != nil || err != nil {
+			return applied, err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}

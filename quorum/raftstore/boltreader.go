@@ -146,18 +146,6 @@ func (b *boltReader) Each(bucket string, from []byte, visit func(key, value []by
 	}
 }
 
-// Get returns the value of key, or nil.
-func (b *boltReader) Get(bucket string, key []byte) ([]byte, error) {
-	l, err := b.stableLeaf(bucket, key)
-	if err != nil {
-		return nil, err
-	}
-	if len(l.elements) > 0 && string(l.elements[0].key) == string(key) {
-		return l.elements[0].value, nil
-	}
-	return nil, nil
-}
-
 // stableLeaf calls leafFrom until no commit happens during the read.
 func (b *boltReader) stableLeaf(bucket string, from []byte) (boltLeaf, error) {
 	before, err := b.last()

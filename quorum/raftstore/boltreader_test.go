@@ -287,3 +287,15 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+// Get returns the value of key, or nil.
+func (b *boltReader) Get(bucket string, key []byte) ([]byte, error) {
+	l, err := b.stableLeaf(bucket, key)
+	if err != nil {
+		return nil, err
+	}
+	if len(l.elements) > 0 && string(l.elements[0].key) == string(key) {
+		return l.elements[0].value, nil
+	}
+	return nil, nil
+}
