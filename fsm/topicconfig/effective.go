@@ -2,7 +2,6 @@ package topicconfig
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"math"
 	"strconv"
@@ -32,18 +31,6 @@ func (s Static) On(node int32) Static {
 func (s Static) MinInSyncReplicas() int32 {
 	key, _ := Lookup(MinInSyncReplicas)
 	return int32(s.number(key)) //nolint:gosec // the schema bounds it
-}
-
-// Validate checks the values of all keys that are defaults for topic configs. It ignores other keys.
-func (s Static) Validate() error {
-	for _, k := range schema {
-		if value, ok := s[k.ServerName]; ok {
-			if err := k.Validate(value); err != nil {
-				return fmt.Errorf("%s: %w", k.ServerName, err)
-			}
-		}
-	}
-	return nil
 }
 
 // Source is the level at which a value is set.

@@ -232,16 +232,6 @@ func TestInternalSegmentBytesReplacesSegmentBytes(t *testing.T) {
 	}
 }
 
-func TestStaticValuesAreValidated(t *testing.T) {
-	if err := (Static{"log.retention.ms": "5", "node.id": "x"}).Validate(); err != nil {
-		t.Errorf("refused: %v", err)
-	}
-	err := Static{"log.segment.bytes": "5"}.Validate()
-	if err == nil || !strings.Contains(err.Error(), "log.segment.bytes") {
-		t.Errorf("got %v, want an error that names log.segment.bytes", err)
-	}
-}
-
 // FuzzValidate checks that Effective returns every value that Validate accepts.
 func FuzzValidate(f *testing.F) {
 	for _, seed := range [][2]string{{RetentionMs, "-1"}, {UncleanLeaderElectionEnable, "tRuE"}, {CleanupPolicy, "delete,,"}, {CleanupPolicy, " "}, {"x", ""}} {
