@@ -34,7 +34,7 @@
 //   - fold*.go: the effect of each record kind.
 //   - kinds.go, table.go: the kinds of object, and the code that most of them share.
 //   - image.go, slot.go, topic_map.go, index.go: the data structures.
-//   - delta*.go, diff*.go: differences between images.
+//   - delta.go, diff_text.go: differences between images.
 //   - snapshot_*.go: the snapshot format.
 //   - lineage.go, repair.go: what a restore does to an image.
 //
