@@ -2,8 +2,8 @@ package logdir
 
 import "golang.org/x/sys/unix"
 
-// systemBootID returns the operating system's boot id, or "" if it cannot be read.
-func systemBootID() string {
+// SystemBootID returns the operating system's boot id, or "" if it cannot be read.
+func SystemBootID() string {
 	id, err := unix.Sysctl("kern.bootsessionuuid")
 	if err != nil {
 		return ""

@@ -2,5 +2,5 @@
 
 package logdir
 
-// systemBootID returns "" on this platform, so a kill is treated like a power failure.
-func systemBootID() string { return "" }
+// SystemBootID returns "" on this platform, so a kill is treated like a power failure.
+func SystemBootID() string { return "" }
