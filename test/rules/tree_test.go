@@ -26,6 +26,12 @@ var topLevel = []string{
 	"brokerd", "cmd", "docs", "fsm", "internal", "packaging", "proto", "quorum", "skifftest", "test",
 }
 
+// folders lists the folders of cmd and test. A new package goes into one of them.
+var folders = map[string][]string{
+	"cmd":  {"app", "brokerd", "quorumd", "skiff"},
+	"test": {"bench", "compat", "deploy", "e2e", "faults", "harness", "rules", "sim"},
+}
+
 // source is a parsed Go file.
 type source struct {
 	path string // relative to the top of the tree
@@ -118,5 +124,13 @@ func TestTopOfTheTreeHasNoNewFiles(t *testing.T) {
 	}
 	for _, path := range unlistedAtTop(strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })) {
 		t.Errorf("%s is new at the top of the tree: move it into a directory, or add it to topLevel", path)
+	}
+}
+
+func TestCmdAndTestHaveNoNewFolders(t *testing.T) {
+	for _, layer := range layers {
+		if parts := strings.Split(layer, "/"); folders[parts[0]] != nil && !slices.Contains(folders[parts[0]], parts[1]) {
+			t.Errorf("%s is in a new folder: move it into one of %q", layer, folders[parts[0]])
+		}
 	}
 }
