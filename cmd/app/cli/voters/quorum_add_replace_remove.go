@@ -102,6 +102,7 @@ func changeVoter(s *session.Session, cmd *cobra.Command, req *quorumv1.ChangeQuo
 	if err := change.send(ctx); err != nil {
 		return err
 	}
+	change.warn() // before the wait, while the node that leaves is still there
 	if !req.GetDryRun() {
 		if err := change.await(ctx); err != nil {
 			return err

@@ -277,6 +277,9 @@ func (a *applying) execute(ctx context.Context, changes ...*quorumChange) error 
 		if err := c.send(ctx); err != nil {
 			return err
 		}
+		if c.req.GetChange() != quorumv1.QuorumChange_QUORUM_CHANGE_ADD { // more additions may follow
+			c.warn()
+		}
 	}
 	for i, c := range changes {
 		if len(changes) > 1 { // await clears this task too

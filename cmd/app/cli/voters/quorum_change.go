@@ -170,7 +170,6 @@ func (q *quorumChange) print(w io.Writer) error {
 	if err := output.Print(w, q.session.Format, value, table); err != nil {
 		return err
 	}
-	q.warn()
 	q.warnIfNotRepaired()
 	fmt.Fprintln(q.session.Stderr, q.summary())
 	return nil
